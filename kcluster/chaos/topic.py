@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from kcluster.chaos.reach import AGAIN_S, ASK_MS, Asker
-from kcluster.client_core.consumer import EARLIEST, LATEST, LIST_OFFSETS_VERSION
+from kcluster.client_core.assigned_partition import EARLIEST, LATEST
+from kcluster.client_core.consumer import LIST_OFFSETS_VERSION
 from kcluster.errors import ErrorCode, KclusterError, UsageError
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,

@@ -19,6 +19,7 @@ usually for less than a millisecond: in the constructor, and when a broker does 
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
@@ -30,7 +31,7 @@ from kcluster.client.admin import AdminCalls, waits
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_calls import BEGINNING, Callback, ConsumerCalls
-from kcluster.client.consumer_session import ConsumerSession, member_settings
+from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
 from kcluster.client.in_event_loop import AsyncRunner
 from kcluster.client.producer_calls import (
     CLOSE_S,
@@ -181,7 +182,7 @@ class AsyncConsumer(ConsumerCalls, AsyncRunner):
     def __init__(
         self,
         where: Where | None = None,
-        topics: str | Iterable[str] = (),
+        topics: str | re.Pattern[str] | Iterable[str] = (),
         settings: ConsumerSettings | None = None,
         *,
         cluster: str | None = None,
@@ -199,7 +200,7 @@ class AsyncConsumer(ConsumerCalls, AsyncRunner):
         membership: MembershipSettings | None = None,
         patience: Patience | None = None,
     ) -> None:
-        names = [topics] if isinstance(topics, str) else list(topics)
+        names = subscription(topics)
         target = Target(where, cluster, security, user)
         AsyncRunner.__init__(self, target, lambda brokers: ConsumerSession(
             brokers, names, group, start, consumer_settings(settings, isolation_level),

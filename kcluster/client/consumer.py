@@ -14,6 +14,7 @@ Only one thread at a time can use a consumer, and only the process that created 
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -22,7 +23,7 @@ from typing import TypeVar
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_calls import BEGINNING, Callback, ConsumerCalls
-from kcluster.client.consumer_session import ConsumerSession, member_settings
+from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
 from kcluster.client.in_threads import BlockingRunner
 from kcluster.client.running import Blocking, Waiting
 from kcluster.client.security import ClientSecurity
@@ -47,7 +48,7 @@ class Consumer(ConsumerCalls, BlockingRunner):
     def __init__(
         self,
         where: Where | None = None,
-        topics: str | Iterable[str] = (),
+        topics: str | re.Pattern[str] | Iterable[str] = (),
         settings: ConsumerSettings | None = None,
         *,
         cluster: str | None = None,
@@ -69,6 +70,10 @@ class Consumer(ConsumerCalls, BlockingRunner):
         with the name `cluster`; there, `user` can be one of its users. `security` has the settings
         for TLS and the sign-in at any other cluster, or is the name of a properties file.
 
+        `topics`: names, or a pattern such as `re.compile("orders-.*")`, which has to match a whole
+        name. Matching topics that are created later are found within seconds, and read from their
+        start.
+
         `start`: where to begin. A group member begins there only in partitions for which its group
         has no committed offset.
 
@@ -83,7 +88,7 @@ class Consumer(ConsumerCalls, BlockingRunner):
         partitions, and only those that move are revoked. Use the same for all members of a group.
 
         `isolation_level="read_committed"` returns no records of aborted or open transactions."""
-        names = [topics] if isinstance(topics, str) else list(topics)
+        names = subscription(topics)
         self._thread = threading.RLock()
         """Held by the thread that uses this consumer."""
         target = Target(where, cluster, security, user)

@@ -6,6 +6,7 @@ Those that wait are generators; see `running.py`. The others use the state machi
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar
@@ -56,7 +57,7 @@ class ConsumerCalls:
 
     def _begin(
         self,
-        topics: list[str],
+        topics: list[str] | re.Pattern[str],
         start: From,
         auto_commit: bool,
         on_assigned: Callback | None,
@@ -72,6 +73,8 @@ class ConsumerCalls:
             # The program may still process records of the partitions that move to another member.
             group.asks_before_revoking = True
             group.join(self._now_ms())
+        elif isinstance(topics, re.Pattern):
+            self._core.reader.assign_matching(topics, start, self._now_ms())
         else:
             for topic in topics:
                 self._core.reader.assign(topic, None, start, self._now_ms())
@@ -102,7 +105,7 @@ class ConsumerCalls:
         `poll` yet are dropped."""
         with self._using():
             self._check(tp)
-            (self._core.group or self._core.reader).seek(tp, start, self._now_ms())
+            (self._core.group or self._core.reader).seek(tp, start)
             self._send_soon()
 
     def rewind(self) -> None:
@@ -110,24 +113,24 @@ class ConsumerCalls:
         Call this after a transaction with `Producer.send_offsets` was aborted."""
         with self._using():
             self._taken_s = None
-            self._core.rewind(self._now_ms())
+            self._core.rewind()
             self._send_soon()
 
     @checked
     def pause(self, *partitions: TopicPartition) -> None:
         """Stop returning records of these partitions from `poll`, until `resume` is called."""
-        with self._using():
-            for tp in partitions:
-                self._check(tp)
-            self._core.reader.pause(*partitions)
+        self._set_paused(partitions, is_paused=True)
 
     @checked
     def resume(self, *partitions: TopicPartition) -> None:
         """Return records of these paused partitions again."""
+        self._set_paused(partitions, is_paused=False)
+
+    def _set_paused(self, partitions: tuple[TopicPartition, ...], *, is_paused: bool) -> None:
         with self._using():
             for tp in partitions:
                 self._check(tp)
-            self._core.reader.resume(*partitions, now_ms=self._now_ms())
+            self._core.reader.set_paused(partitions, is_paused=is_paused)
             self._send_soon()
 
     @property
@@ -136,7 +139,7 @@ class ConsumerCalls:
             return self._core.reader.paused
 
     def _check(self, tp: TopicPartition) -> None:
-        if tp not in self._core.reader.positions():
+        if tp not in self._core.reader.assignment:
             raise UsageError(
                 f"{tp} is not read by this consumer",
                 "it is not assigned, or its topic's metadata has not arrived yet",
@@ -154,7 +157,7 @@ class ConsumerCalls:
         """The partitions that this consumer reads, sorted."""
         group = self._core.group
         with self._using():
-            held = group.membership.owned if group is not None else self._core.reader.positions()
+            held = group.membership.owned if group is not None else self._core.reader.assignment
             return sorted(held)
 
     @property
@@ -164,7 +167,7 @@ class ConsumerCalls:
         with self._using():
             if self._core.group is not None:
                 return self._core.group.is_at_end()
-            return self._core.reader.is_at_end() and not self._core.reader.has_records
+            return not self._core.reader.has_records and self._core.reader.is_at_end()
 
     # --- progress, rebalances
 
@@ -284,10 +287,8 @@ class ConsumerCalls:
         deadline = Deadline(timeout_s * 1000)
         if offsets is None:
             group.done_all()
-            wanted = group.offsets.uncommitted()
-        else:
-            wanted = dict(offsets)
         group.commit(offsets, self._now_ms())
+        wanted = dict(group.offsets.uncommitted if offsets is None else offsets)
         while not deadline.is_over:
             held = [tp for tp in wanted if tp in group.membership.owned]
             if len(held) < len(wanted):
@@ -297,7 +298,7 @@ class ConsumerCalls:
                 )
             if group.problem is not None:
                 raise group.problem
-            if all(group.offsets.committed.get(tp) == wanted[tp] for tp in held):
+            if all(group.offsets.has_reached(tp, wanted[tp]) for tp in held):
                 return
             yield deadline.left_ms
             group.commit(None, self._now_ms())

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import base64
 import dataclasses
+import re
 import uuid
+from collections.abc import Iterable
 
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
@@ -12,7 +14,7 @@ from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.client_core.membership import CLASSIC, CONSUMER, MembershipSettings
 from kcluster.client_core.transaction_offsets import GroupMember
-from kcluster.errors import ApiError, UsageError
+from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.model import TopicPartition
 
 
@@ -27,13 +29,22 @@ def member_settings(protocol: str, settings: MembershipSettings | None) -> Membe
     return settings if protocol == CLASSIC else dataclasses.replace(settings, protocol=protocol)
 
 
+def subscription(topics: str | re.Pattern[str] | Iterable[str]) -> list[str] | re.Pattern[str]:
+    """The argument `topics` of a consumer, as a list of names or as a pattern."""
+    if not isinstance(topics, re.Pattern):
+        return [topics] if isinstance(topics, str) else list(topics)
+    if not isinstance(topics.pattern, str):
+        raise ArgumentError(f"topics must be a pattern of str, not of bytes: {topics!r}")
+    return topics
+
+
 class ConsumerSession:
     """The state machines of one consumer. They share one `Exchange`, so one `Driver` runs them."""
 
     def __init__(
         self,
         brokers: list[int],
-        topics: list[str],
+        topics: list[str] | re.Pattern[str],
         group: str | None,
         start: From,
         settings: ConsumerSettings | None,
@@ -100,9 +111,9 @@ class ConsumerSession:
         if self.group is not None:
             self.group.committed_elsewhere(offsets)
 
-    def rewind(self, now_ms: int) -> None:
+    def rewind(self) -> None:
         for tp in self.unsettled():
             start = From(Place.NEAREST, self.reader.begin_offset(tp))
-            (self.group or self.reader).seek(tp, start, now_ms)
+            (self.group or self.reader).seek(tp, start)
         if self.group is not None:
             self.group.taken_away.clear()

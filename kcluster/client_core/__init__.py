@@ -14,7 +14,8 @@ time, sends their requests and gives them the responses.
                     begins, commits and aborts the transactions of a producer. `producer_id` has the
                     ids of producers without transactions
     consumer        fetches of assigned partitions. `assigned_partition` has their positions,
-                    `fetched_batch` the records that were not returned yet, `places` what users see
+                    `fetch_buffer` the records that were not returned yet, `places` what users see.
+                    `topic_pattern` finds the topics that match a pattern
     group_consumer  a consumer whose partitions are assigned by its group; `offsets` commits
     membership      joining a group and staying in it, with the classic protocol, in which
                     `group_leader` and `assignors` assign the partitions;

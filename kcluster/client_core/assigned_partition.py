@@ -9,11 +9,17 @@ record that was read, and the leader answers where its log diverges. The consume
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
+from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import From, Place
 from kcluster.model import TopicPartition
+
+LATEST: Final = -1
+EARLIEST: Final = -2
+"""The timestamps with which ListOffsets asks for the end and the start of a log."""
 
 EPOCHS_MAX: Final = 100
 """How many changes of the leader epoch are remembered for a partition."""
@@ -55,7 +61,6 @@ class AssignedPartition:
     """The leader epoch of the batch before `position`; -1 when that batch was not read."""
     begin_offset: int = -1
     """The first position; -1 until it is known."""
-    log_start_offset: int = -1
     end_offset: int = -1
     """The end of what the consumer could read when `start` was looked up: the high watermark, or
     the last stable offset with `read_committed`."""
@@ -72,8 +77,12 @@ class AssignedPartition:
     is_asking: bool = False
     """A ListOffsets request is in flight."""
     waits_until_ms: int = 0
+    batches: deque[FetchedBatch] = field(default_factory=deque)
+    """The fetched records that have not been taken. Only `FetchBuffer` changes them."""
     buffered: int = 0
-    """How many fetched records have not been taken."""
+    """The number of records in `batches`."""
+    passed_over: int = 0
+    """How many Fetch responses in a row had no records of it, although its log has more."""
     lookup: dict[int, int] = field(default_factory=dict)
     """The offsets that ListOffsets has returned, by the timestamp in the request."""
 
@@ -82,10 +91,21 @@ class AssignedPartition:
         """Whether its records are neither fetched nor returned by `take`."""
         return self.is_paused or self.is_withheld
 
-    def place(self, first: int, end: int) -> str:
-        """Set the position, now that the log start offset (`first`) and the end are known. Returns
-        the problem when the log has no such position, and otherwise an empty text."""
-        self.last_epoch = -1
+    @property
+    def next_lookup(self) -> int:
+        """The timestamp for the next ListOffsets request: first that for the log start, then that
+        for the end, then the one in `start`."""
+        if EARLIEST not in self.lookup:
+            return EARLIEST
+        return self.start.value if LATEST in self.lookup else LATEST
+
+    def place(self) -> str:
+        """Set the position, if `lookup` has all that is needed. Returns the problem when the log
+        has no such position, and otherwise an empty text."""
+        if LATEST not in self.lookup:
+            return ""
+        first, end = self.lookup[EARLIEST], self.lookup[LATEST]
+        self.end_offset, self.last_epoch = end, -1
         match self.start.place:
             case Place.START:
                 self.position = first
@@ -112,6 +132,15 @@ class AssignedPartition:
                     f" record gets offset {end}"
                 )
         return ""
+
+    def go_back(self, offset: int) -> None:
+        """The records from this offset on were dropped, and have to be fetched again."""
+        if self.position < 0:
+            # The position is being looked up, because the log no longer has it.
+            self.start = From(Place.NEAREST, offset)
+        else:
+            self.position, self.last_epoch = offset, self.epochs.before(offset)
+        self.epochs.forget_from(offset)
 
     def diverged(self, epoch: int, end_offset: int) -> None:
         """The leader's log has `epoch`, which ends at `end_offset`, and then other records than

@@ -21,6 +21,7 @@ AbstractStickyAssignor.
 
 from __future__ import annotations
 
+import heapq
 import struct
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -49,8 +50,7 @@ def user_data(assignor: str, generation: int) -> bytes | None:
 def assign_ranges(members: Members, counts: Mapping[str, int]) -> Assignment:
     """`counts`: the number of partitions of each topic that exists."""
     assignment: Assignment = {member: [] for member in members}
-    for topic in sorted({topic for each in members.values() for topic in each.topics}):
-        readers = [member for member, each in members.items() if topic in each.topics]
+    for topic, readers in _readers(members).items():
         share, more = divmod(counts.get(topic, 0), len(readers))
         first = 0
         for number, member in enumerate(readers):
@@ -70,6 +70,15 @@ def assign_sticky(members: Members, counts: Mapping[str, int]) -> Assignment:
         member: sorted(tp for tp in partitions if claimants.get(tp, {member}) == {member})
         for member, partitions in wanted.items()
     }
+
+
+def _readers(members: Members) -> dict[str, list[str]]:
+    """The members that subscribe to each topic, in their order. The topics are sorted."""
+    readers: dict[str, list[str]] = {}
+    for member, subscription in members.items():
+        for topic in set(subscription.topics):
+            readers.setdefault(topic, []).append(member)
+    return dict(sorted(readers.items()))
 
 
 def _claimants(members: Members) -> dict[TopicPartition, set[str]]:
@@ -100,37 +109,48 @@ def _balanced(
 ) -> dict[str, set[TopicPartition]]:
     """Assign every partition, first to its owner. Then move partitions from the members with the
     most to those with the fewest that subscribe to the topic, while that makes them more even."""
-    readers = {
-        topic: [member for member in sorted(members) if topic in members[member].topics]
-        for topic in sorted({topic for each in members.values() for topic in each.topics})
-    }
+    readers = {topic: frozenset(each) for topic, each in _readers(members).items()}
     placed: dict[str, set[TopicPartition]] = {member: set() for member in sorted(members)}
     unowned = []
     for topic, subscribers in readers.items():
         for index in range(counts.get(topic, 0)):
             tp = TopicPartition(topic, index)
-            owners = claimants.get(tp, set()).intersection(subscribers)
+            owners = claimants.get(tp, set()) & subscribers
             if len(owners) == 1:
                 placed[min(owners)].add(tp)
             else:
                 unowned.append(tp)
+    # Topics with the same subscribers share one heap of these members, ordered by `load`.
+    heaps: dict[frozenset[str], list[tuple[int, str]]] = {}
 
     def load(member: str) -> tuple[int, str]:
         return len(placed[member]), member
 
+    def least_loaded(topic: str) -> str:
+        """Entries of members that have got partitions since are renewed when they reach the top."""
+        heap = heaps.get(readers[topic])
+        if heap is None:
+            heap = heaps[readers[topic]] = sorted(map(load, readers[topic]))
+        while heap[0] != load(heap[0][1]):
+            heapq.heapreplace(heap, load(heap[0][1]))
+        return heap[0][1]
+
     for tp in unowned:
-        placed[min(readers[tp.topic], key=load)].add(tp)
+        placed[least_loaded(tp.topic)].add(tp)
     # This ends, because each move lowers the sum of the squares of the loads.
     moved = True
     while moved:
         moved = False
         for giver in sorted(members, key=load, reverse=True):
+            before = len(placed[giver])
             for tp in sorted(placed[giver], reverse=True):
-                taker = min(readers[tp.topic], key=load)
+                taker = least_loaded(tp.topic)
                 if len(placed[giver]) - len(placed[taker]) > 1:
                     placed[giver].remove(tp)
                     placed[taker].add(tp)
-                    moved = True
+            if len(placed[giver]) < before:
+                moved = True
+                heaps.clear()  # The giver's entries are too high.
     return placed
 
 

@@ -10,8 +10,9 @@ A partition that cannot be read is reported once in `problems`. It is not fetche
 `seek` is called for it, and the other partitions go on. (Kafka's Java client raises the same error
 in each `poll`, and returns no records, until the program calls `seek`.)
 
-Bounds: one Fetch in flight for each broker, and no Fetch for a partition with `buffer_records`
-records that were not taken yet.
+Bounds: one Fetch in flight for each broker; `fetch_buffer.py` limits the records that were not
+taken yet. The consumer goes through all partitions only after something has changed, so a `take`
+costs the same with any number of them.
 
 With the isolation level `read_committed`, the leader returns records only up to the first one of an
 open transaction, and lists the aborted ones, whose batches are skipped. Skipped batches and markers
@@ -20,35 +21,29 @@ have offsets, too, so the position can reach the end of a log without a record.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Iterable, KeysView, Mapping
 from typing import Final
 
 from kcluster.client_core.aborted_batches import AbortedBatches
 from kcluster.client_core.assigned_partition import AssignedPartition, ReadEpochs
 from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
+from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import fetch_request, list_offsets_request
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import Consumed, From, Place
+from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
-from kcluster.wire.messages.fetch import (
-    FetchResponse,
-    PartitionData,
-)
-from kcluster.wire.messages.list_offsets import (
-    ListOffsetsResponse,
-)
+from kcluster.wire.messages.fetch import FetchResponse, PartitionData
+from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
 from kcluster.wire.records import batches, check_crc
 
 __all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
 
 FETCH_VERSION: Final = 12
 LIST_OFFSETS_VERSION: Final = 7
-
-LATEST: Final = -1
-EARLIEST: Final = -2
 
 
 class ConsumerCore:
@@ -66,12 +61,16 @@ class ConsumerCore:
         """Assigned topics whose partitions are not known yet: (partitions or None, start)."""
         self._whole: dict[str, int] = {}
         """Topics of which all partitions are read, with the number of partitions so far."""
-        self._batches: deque[tuple[AssignedPartition, FetchedBatch]] = deque()
-        """Fetched records that were not taken, in the order in which they arrived."""
-        self.last_taken: dict[TopicPartition, int] = {}
-        """The offset of the last record of each partition in the last result of `take`."""
+        self._matching: set[str] | None = None
+        """The topics that match the pattern; None without a pattern, or until they are known."""
+        self.buffer = FetchBuffer(self.settings)
         self._fetching: set[int] = set()
         """Brokers with a Fetch in flight."""
+        self._look_at_ms: int | None = None
+        """When `pump` has to go through all partitions; 0 for at once. None: only after a response
+        or a call of the owner."""
+        self._descriptions = 0
+        """`exchange.descriptions` when `pump` last went through all partitions."""
         exchange.on_metadata = self.pump
 
     # --- called by the owner
@@ -81,12 +80,31 @@ class ConsumerCore:
         added to a whole topic later are read from their start."""
         self._wanted[topic] = (partitions, start)
         self.exchange.follow(topic, now_ms)
-        self.pump(now_ms)
+        self._resolve(topic, now_ms)
+        self._look_at_ms = 0
+
+    def assign_matching(self, pattern: re.Pattern[str], start: From, now_ms: int) -> None:
+        """Read all topics that match, beginning at `start`. Topics that are created later are read
+        from their start."""
+
+        def listed(topics: list[str], now_ms: int) -> None:
+            before, self._matching = self._matching or set(), set(topics)
+            if deleted := before - self._matching:
+                self.remove([tp for tp in self._partitions if tp.topic in deleted])
+            for topic in sorted(deleted):
+                self._wanted.pop(topic, None)
+                self._whole.pop(topic, None)
+                self.exchange.forget(topic)
+            for topic in sorted(self._matching - before):
+                self.assign(topic, None, start, now_ms)
+
+        TopicPattern(self.exchange, pattern, listed).list_topics(now_ms)
 
     def start_of(self, tp: TopicPartition, start: From) -> From:
         """Where to begin in this partition. A consumer that begins at the end of its topic reads
         partitions that are created later from their start, so that it misses no record."""
-        is_newer = self.exchange.topics[tp.topic].is_newer(tp.partition)
+        view = self.exchange.topics.get(tp.topic)
+        is_newer = view is not None and view.is_newer(tp.partition)
         return From(Place.START) if start.place is Place.END and is_newer else start
 
     def add(
@@ -97,21 +115,27 @@ class ConsumerCore:
         assert tp not in self._partitions, tp
         self.exchange.follow(tp.topic, now_ms)
         state = self._partitions[tp] = AssignedPartition(tp, start, start_epoch)
+        self._look_at_ms = 0
         return state.epochs
 
-    def remove(self, tp: TopicPartition) -> None:
-        """Stop reading a partition. Its records that were not taken are dropped."""
-        state = self._partitions.pop(tp, None)
-        if state is not None:
+    def remove(self, partitions: Iterable[TopicPartition]) -> None:
+        """Stop reading these partitions. Their records that were not taken are dropped."""
+        removed = {state.tp: state for state in self._states(partitions)}
+        for tp, state in removed.items():
+            del self._partitions[tp]
             state.generation += 1  # so that responses to requests in flight are ignored
-            self._drop_batches(state)
-            self.problems = [problem for problem in self.problems if problem[0] != tp]
+            self.buffer.drop(state)
+            self.exchange.waits.end(tp)
+        self.problems = [problem for problem in self.problems if problem[0] not in removed]
+        self._look_at_ms = 0
 
-    def _drop_batches(self, state: AssignedPartition) -> None:
-        self._batches = deque(
-            (owner, batch) for owner, batch in self._batches if owner is not state
-        )
-        state.buffered = 0
+    def _states(self, partitions: Iterable[TopicPartition]) -> list[AssignedPartition]:
+        """Those of these partitions that are assigned."""
+        return [self._partitions[tp] for tp in partitions if tp in self._partitions]
+
+    @property
+    def assignment(self) -> KeysView[TopicPartition]:
+        return self._partitions.keys()
 
     def begin_offset(self, tp: TopicPartition) -> int:
         """The offset at which reading a partition began; -1 while it is not known."""
@@ -123,36 +147,32 @@ class ConsumerCore:
             if tp in self._partitions:
                 self._partitions[tp].begin_offset = offset
 
-    def seek(self, tp: TopicPartition, start: From, now_ms: int) -> None:
+    def seek(self, tp: TopicPartition, start: From) -> None:
         """Continue reading at `start`. Records that were not taken are dropped."""
         state = self._partitions[tp]
+        self.buffer.drop(state)
         state.start, state.position, state.lookup = start, -1, {}
         state.begin_offset = state.start_epoch = -1
         state.epochs.forget_from(0)
         state.generation += 1
         state.is_asking = state.is_unreadable = False
-        self._drop_batches(state)
-        self.pump(now_ms)
+        self._look_at_ms = 0
 
-    def pause(self, *partitions: TopicPartition) -> None:
-        """Neither fetch nor return records of these partitions until `resume`. Partitions that are
-        not assigned are ignored."""
-        for tp in partitions:
-            if tp in self._partitions:
-                self._partitions[tp].is_paused = True
-
-    def resume(self, *partitions: TopicPartition, now_ms: int) -> None:
-        for tp in partitions:
-            if tp in self._partitions:
-                self._partitions[tp].is_paused = False
-        self.pump(now_ms)
+    def set_paused(self, partitions: Iterable[TopicPartition], *, is_paused: bool) -> None:
+        """Records of paused partitions are neither fetched nor returned. Partitions that are not
+        assigned are ignored."""
+        for state in self._states(partitions):
+            state.is_paused = is_paused
+            self.buffer.update(state)
+        self._look_at_ms = 0
 
     def withhold(self, partitions: list[TopicPartition]) -> None:
         """Return no more records of these partitions, which are going to be removed. This is
-        independent of `pause`, which belongs to the program."""
-        for tp in partitions:
-            if tp in self._partitions:
-                self._partitions[tp].is_withheld = True
+        independent of `set_paused`, which belongs to the program."""
+        for state in self._states(partitions):
+            state.is_withheld = True
+            self.buffer.update(state)
+        self._look_at_ms = 0
 
     @property
     def paused(self) -> set[TopicPartition]:
@@ -160,51 +180,36 @@ class ConsumerCore:
 
     def take(self, limit: int | None = None) -> list[Consumed]:
         """Return fetched records, at most `limit`, in order within each partition."""
-        taken: list[Consumed] = []
-        self.last_taken = {}
-        kept: deque[tuple[AssignedPartition, FetchedBatch]] = deque()
-        waiting = self._batches
-        while waiting and (limit is None or len(taken) < limit):
-            state, batch = waiting.popleft()
-            if state.is_silent:
-                kept.append((state, batch))
-                continue
-            before = batch.left
-            records = batch.take(None if limit is None else limit - len(taken))
-            tp = state.tp
-            taken += [Consumed(tp, record) for record in records]
-            state.buffered += batch.left - before
-            self.last_taken[tp] = records[-1].offset
-            if batch.problem:
-                state.position = records[-1].offset + 1
-                self._unreadable(state, batch.problem)
-                self._drop_batches(state)
-                waiting = self._batches
-            elif batch.left:
-                waiting.appendleft((state, batch))
-                if limit is None:
-                    # The next part of a large batch is returned by the next call.
-                    break
-        kept.extend(waiting)
-        self._batches = kept
+        buffer = self.buffer
+        taken = buffer.take(limit)
+        while buffer.damaged:
+            # The CRC is correct, so the producer wrote them like this, and another fetch would
+            # return the same.
+            state, why = buffer.damaged.pop(0)
+            message = f"{state.tp}: the records from offset {state.position} on are damaged: {why}"
+            self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
+            self._look_at_ms = 0
+        if buffer.has_made_room:
+            buffer.has_made_room, self._look_at_ms = False, 0
         return taken
 
     @property
     def has_records(self) -> bool:
-        """Whether `take` would return records now."""
-        return any(not state.is_silent for state, _ in self._batches)
+        """Whether there are fetched records for `take`."""
+        return self.buffer.has_records
 
-    def is_buffered(self, tp: TopicPartition) -> bool:
-        """Whether records of this partition were fetched and not taken."""
-        return self._partitions[tp].buffered > 0
+    def drained_position(self, tp: TopicPartition) -> int:
+        """The position of a partition whose fetched records have all been taken; otherwise -1."""
+        state = self._partitions.get(tp)
+        return -1 if state is None or state.batches else state.position
 
     def next_offsets(self) -> dict[TopicPartition, int]:
         """The next offset that `take` will return of each partition; -1 while it is not known. The
         log may have no record at that offset."""
-        found = self.positions()
-        for state, batch in reversed(self._batches):
-            found[state.tp] = batch.next_offset
-        return found
+        return {
+            tp: state.batches[0].next_offset if state.batches else state.position
+            for tp, state in self._partitions.items()
+        }
 
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset to *fetch* of each partition; -1 while it is not known."""
@@ -214,9 +219,8 @@ class ConsumerCore:
         """Whether all records that existed when reading began were fetched, except in partitions
         that cannot be read. Some may not have been taken yet. False while there are `problems`."""
         return (
-            not self._wanted
-            and not self.problems
-            and bool(self._partitions)
+            not (self._wanted or self.problems)
+            and (bool(self._partitions) or self._matching is not None)
             and all(
                 state.is_unreadable or state.position >= state.end_offset >= 0
                 for state in self._partitions.values()
@@ -224,18 +228,8 @@ class ConsumerCore:
         )
 
     def next_deadline(self) -> int | None:
-        deadlines = [
-            state.waits_until_ms
-            for state in self._partitions.values()
-            if not (state.is_asking or state.is_unreadable)
-            and not (state.is_silent and state.position >= 0)
-            and not self._is_full(state)
-            and self.exchange.leader(state.tp) not in self._fetching
-        ]
-        exchange = self.exchange.next_deadline()
-        if exchange is not None:
-            deadlines.append(exchange)
-        return min(deadlines, default=None)
+        deadlines = (self._look_at_ms, self.exchange.next_deadline())
+        return min((each for each in deadlines if each is not None), default=None)
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
@@ -245,49 +239,71 @@ class ConsumerCore:
 
     def pump(self, now_ms: int) -> None:
         """Send the requests that are due."""
-        self._resolve_topics(now_ms)
-        by_leader: dict[int, list[AssignedPartition]] = {}
+        is_due = self._look_at_ms is not None and now_ms >= self._look_at_ms
+        if not is_due and self._descriptions == self.exchange.descriptions:
+            return
+        self._descriptions = self.exchange.descriptions
+        for topic in list(self._wanted):
+            self._resolve(topic, now_ms)
+        self._add_new_partitions()
+        unplaced: dict[int, list[AssignedPartition]] = {}
+        wanted: dict[int, list[AssignedPartition]] = {}
+        waiting_until_ms: set[int] = set()
         for state in self._partitions.values():
-            if state.is_asking or state.is_unreadable or now_ms < state.waits_until_ms:
+            if state.is_asking or state.is_unreadable:
+                continue
+            if state.position >= 0 and not self.buffer.wants(state):
                 continue
             leader = self.exchange.leader(state.tp)
-            if leader == NO_LEADER:
+            if leader == NO_LEADER and now_ms >= state.waits_until_ms:
                 self._put_off(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
+            if leader == NO_LEADER or now_ms < state.waits_until_ms:
+                waiting_until_ms.add(state.waits_until_ms)
             elif state.position < 0:
-                self._look_up(state, leader, now_ms)
-            elif not state.is_silent and not self._is_full(state):
-                by_leader.setdefault(leader, []).append(state)
-        for leader, states in by_leader.items():
-            if leader not in self._fetching:
-                self._fetch(leader, states, now_ms)
+                unplaced.setdefault(leader, []).append(state)
+            elif leader not in self._fetching:
+                wanted.setdefault(leader, []).append(state)
+        self._look_at_ms = min(waiting_until_ms, default=None)
+        for leader, states in unplaced.items():
+            self._look_up(leader, states, now_ms)
+        if wanted and self.buffer.is_full:
+            # Only paused partitions have records. They must not hold up the others.
+            for state in self._partitions.values():
+                if state.batches:
+                    self.buffer.drop(state)
+                    state.is_unreadable = False
+        for leader, states in wanted.items():
+            self._fetch(leader, states, now_ms)
 
-    def _is_full(self, state: AssignedPartition) -> bool:
-        return state.buffered >= self.settings.buffer_records
+    def _pump_now(self, now_ms: int) -> None:
+        self._look_at_ms = 0
+        self.pump(now_ms)
 
-    def _resolve_topics(self, now_ms: int) -> None:
-        for topic, (partitions, start) in list(self._wanted.items()):
-            view = self.exchange.topics[topic]
-            if view.leaders:
-                del self._wanted[topic]
-                self.exchange.waits.end(f"topic {topic}")
-                if partitions is None:
-                    self._whole[topic] = len(view.leaders)
-                for partition in sorted(view.leaders) if partitions is None else partitions:
-                    tp = TopicPartition(topic, partition)
-                    if partition in view.leaders:
-                        self._partitions[tp] = AssignedPartition(tp, self.start_of(tp, start))
-                        continue
-                    message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
-                    code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                    self.problems.append((tp, ApiError(code, message)))
-            elif (view.error and view.error not in ASK_AGAIN) or self.exchange.is_missing(
-                view, now_ms
-            ):
-                del self._wanted[topic]
-                error = ApiError(view.error, f"there is no topic {topic} ({view.error.name})")
-                self.problems.append((None, error))
-            elif self.exchange.descriptions:
-                self.exchange.waits.note(f"topic {topic}", now_ms, view.error)
+    def _resolve(self, topic: str, now_ms: int) -> None:
+        """Begin to read an assigned topic if its partitions are known, or report that it is
+        missing. Partitions that are read already begin anew."""
+        (partitions, start), view = self._wanted[topic], self.exchange.topics[topic]
+        if view.leaders:
+            del self._wanted[topic]
+            self.exchange.waits.end(f"topic {topic}")
+            if partitions is None:
+                self._whole[topic], partitions = len(view.leaders), sorted(view.leaders)
+            assigned = [TopicPartition(topic, partition) for partition in dict.fromkeys(partitions)]
+            self.remove(assigned)
+            for tp in assigned:
+                if tp.partition in view.leaders:
+                    self.add(tp, self.start_of(tp, start), now_ms)
+                    continue
+                message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
+                self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
+        elif (view.error and view.error not in ASK_AGAIN) or self.exchange.is_missing(view, now_ms):
+            del self._wanted[topic]
+            error = ApiError(view.error, f"there is no topic {topic} ({view.error.name})")
+            self.problems.append((None, error))
+        elif self.exchange.descriptions:
+            self.exchange.waits.note(f"topic {topic}", now_ms, view.error)
+
+    def _add_new_partitions(self) -> None:
         for topic, count in self._whole.items():
             leaders = self.exchange.topics[topic].leaders
             if len(leaders) > count:
@@ -311,30 +327,32 @@ class ConsumerCore:
 
     # --- finding the first position
 
-    def _look_up(self, state: AssignedPartition, leader: int, now_ms: int) -> None:
-        """Send one ListOffsets request: first for the log start, then for the end, then for the
-        timestamp in `start`, if it has one."""
-        timestamp = EARLIEST
-        if EARLIEST in state.lookup:
-            timestamp = LATEST
-        if LATEST in state.lookup:
-            timestamp = state.start.value
-        state.is_asking = True
-        generation = state.generation
+    def _look_up(self, leader: int, states: list[AssignedPartition], now_ms: int) -> None:
+        """Send one ListOffsets request, for the next offset that each of these partitions needs."""
+        asked = [(state, state.generation) for state in states]
+        timestamps = {state.tp: state.next_lookup for state in states}
+        for state in states:
+            state.is_asking = True
 
         def done(response: ListOffsetsResponse | None, now_ms: int) -> None:
-            if generation == state.generation and state.tp in self._partitions:
-                state.is_asking = False
-                if response is None:
-                    self.exchange.avoid(leader)
-                self._looked_up(state, timestamp, response, now_ms)
-                self.pump(now_ms)
+            if response is None:
+                self.exchange.avoid(leader)
+            answers = {
+                (topic.name, answer.partition_index): answer
+                for topic in (response.topics if response is not None else ())
+                for answer in topic.partitions
+            }
+            for state, generation in asked:
+                if generation == state.generation:
+                    state.is_asking = False
+                    self._looked_up(state, timestamps[state.tp], answers.get(state.tp), now_ms)
+            self._pump_now(now_ms)
 
         self.exchange.ask_leader(
             # On the same connection, the response would wait behind that of the Fetch.
             second_connection(leader) if leader in self._fetching else leader,
-            [state.tp],
-            list_offsets_request(state.tp, timestamp, self.settings),
+            list(timestamps),
+            list_offsets_request(timestamps, self.settings),
             LIST_OFFSETS_VERSION,
             ListOffsetsResponse,
             done,
@@ -345,13 +363,12 @@ class ConsumerCore:
         self,
         state: AssignedPartition,
         timestamp: int,
-        response: ListOffsetsResponse | None,
+        answer: ListOffsetsPartitionResponse | None,
         now_ms: int,
     ) -> None:
-        if response is None:
+        if answer is None:
             self._put_off(state, now_ms)
             return
-        answer = response.topics[0].partitions[0]
         code = ErrorCode(answer.error_code)
         if code in ASK_AGAIN:
             self._put_off(state, now_ms, code)
@@ -361,11 +378,7 @@ class ConsumerCore:
             return
         self.exchange.waits.end(state.tp)
         state.lookup[timestamp] = answer.offset
-        if EARLIEST not in state.lookup or LATEST not in state.lookup:
-            return
-        first, end = state.lookup[EARLIEST], state.lookup[LATEST]
-        state.log_start_offset, state.end_offset = first, end
-        if problem := state.place(first, end):
+        if problem := state.place():
             self._give_up(state, ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, problem))
         if state.begin_offset < 0:
             state.begin_offset = state.position
@@ -381,12 +394,13 @@ class ConsumerCore:
             if response is None:
                 self.exchange.avoid(leader)
             self._fetched(asked, response, now_ms)
-            self.pump(now_ms)
+            self._pump_now(now_ms)
 
+        max_bytes = self.buffer.fetch_bytes(len(self.exchange.brokers))
         self.exchange.ask_leader(
             leader,
             list(asked),
-            fetch_request(states, self.exchange, self.settings),
+            fetch_request(states, max_bytes, self.exchange, self.settings),
             FETCH_VERSION,
             FetchResponse,
             done,
@@ -402,8 +416,9 @@ class ConsumerCore:
         now_ms: int,
     ) -> None:
         if response is None or response.error_code:
-            for state, _, _ in asked.values():
-                self._put_off(state, now_ms)
+            for state, generation, _ in asked.values():
+                if generation == state.generation:
+                    self._put_off(state, now_ms)
             return
         for topic in response.responses:
             for data in topic.partitions:
@@ -432,23 +447,18 @@ class ConsumerCore:
             self._give_up(state, ApiError(code, f"{state.tp}: {code.name}"))
         elif data.diverging_epoch.end_offset >= 0:
             # Records that were not taken yet may not exist any more. Fetch them again.
-            untaken = (batch.next_offset for owner, batch in self._batches if owner is state)
-            state.position = next(untaken, state.position)
-            self._drop_batches(state)
+            self.buffer.drop(state)
             state.diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
             self.on_diverged(state.tp)
         else:
             if self.exchange.waits.open:
                 self.exchange.waits.end(state.tp)
             if data.records:
+                state.passed_over = 0
                 listed = data.aborted_transactions
                 self._read(state, data.records, AbortedBatches(listed) if listed else None)
-
-    def _unreadable(self, state: AssignedPartition, problem: str) -> None:
-        """Stop reading a partition because of records that cannot be decoded. Their CRC is correct,
-        so the producer wrote them like this, and another fetch would return the same."""
-        message = f"{state.tp}: the records from offset {state.position} on are damaged: {problem}"
-        self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
+            elif data.high_watermark > state.position:
+                state.passed_over += 1
 
     def _read(
         self, state: AssignedPartition, buffer: memoryview, aborted: AbortedBatches | None
@@ -459,16 +469,9 @@ class ConsumerCore:
                 self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
                 return
             is_aborted = aborted is not None and aborted.has(header)
-            if not (is_aborted or header.is_control):
-                batch = FetchedBatch(
-                    buffer[position : position + header.size], header, state.position
-                )
-                if batch.problem:
-                    self._unreadable(state, batch.problem)
-                    return
-                if batch.left:
-                    self._batches.append((state, batch))
-                    state.buffered += batch.left
+            if header.record_count and not (is_aborted or header.is_control):
+                batch = buffer[position : position + header.size]
+                self.buffer.add(state, FetchedBatch(batch, header, state.position))
             # Compaction may have removed the last records of the batch, but `last_offset` stays.
             state.position = max(state.position, header.last_offset + 1)
             state.epochs.note(header.base_offset, header.leader_epoch)

@@ -114,6 +114,13 @@ class ConsumerMembership:
         self._begin(now_ms)
         self.pump(now_ms)
 
+    def subscribe(self, topics: list[str], now_ms: int) -> None:
+        """Read these topics from now on. The next heartbeat tells the coordinator of a change."""
+        if sorted(topics) != self.topics:
+            self.topics, self._says_all = sorted(topics), True
+            if self.state is State.STABLE:
+                self._at_ms = now_ms
+
     def leave(self, now_ms: int) -> None:
         """Give up all partitions and leave the group. The state is OUT when the coordinator has
         answered, or when `leave_ms` have passed since this call."""

@@ -29,6 +29,9 @@ class ConsumerSettings:
     isolation_level: str = "read_uncommitted"
     """`read_committed` returns no records of aborted transactions, and none from the beginning of
     the oldest open transaction on. `read_uncommitted` returns all (`isolation.level`)."""
+    buffer_bytes: int = 32 << 20
+    """The most memory for the records of all partitions that wait for `poll`. A larger record is
+    still read (`queued.max.messages.kbytes` of librdkafka)."""
 
     def __post_init__(self) -> None:
         isolation_number(self.isolation_level)

@@ -1,13 +1,14 @@
-"""Builds the requests of a consumer: Fetch, and ListOffsets for one partition."""
+"""Builds the requests of a consumer: Fetch and ListOffsets."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from itertools import groupby
 
 from kcluster.client_core.assigned_partition import AssignedPartition
 from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_number
 from kcluster.client_core.exchange import Exchange
-from kcluster.model import TopicPartition
+from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
@@ -17,37 +18,57 @@ from kcluster.wire.messages.list_offsets import (
 
 
 def fetch_request(
-    states: Iterable[AssignedPartition], exchange: Exchange, settings: ConsumerSettings
+    states: Iterable[AssignedPartition],
+    max_bytes: int,
+    exchange: Exchange,
+    settings: ConsumerSettings,
 ) -> FetchRequest:
-    """Asks for the records of these partitions, each from its position on."""
-    topics: dict[str, FetchTopic] = {}
-    for state in states:
-        topic = topics.setdefault(state.tp.topic, FetchTopic(topic=state.tp.topic, partitions=[]))
-        topic.partitions.append(
-            FetchPartition(
-                partition=state.tp.partition,
-                current_leader_epoch=exchange.leader_epoch(state.tp),
-                fetch_offset=state.position,
-                last_fetched_epoch=state.last_epoch,
-                partition_max_bytes=settings.partition_max_bytes,
-            )
-        )
+    """Asks for the records of these partitions, each from its position on.
+
+    A broker fills its response in the order of the request (KIP-74), so the partitions that it has
+    passed over most often come first. A topic can therefore be named more than once."""
+    in_turn = sorted(states, key=lambda state: -state.passed_over)
     return FetchRequest(
         max_wait_ms=settings.max_wait_ms,
         min_bytes=settings.min_bytes,
-        max_bytes=settings.max_bytes,
+        max_bytes=max_bytes,
         isolation_level=isolation_number(settings.isolation_level),
-        topics=list(topics.values()),
+        topics=[
+            FetchTopic(
+                topic=topic,
+                partitions=[
+                    FetchPartition(
+                        partition=state.tp.partition,
+                        current_leader_epoch=exchange.leader_epoch(state.tp),
+                        fetch_offset=state.position,
+                        last_fetched_epoch=state.last_epoch,
+                        partition_max_bytes=settings.partition_max_bytes,
+                    )
+                    for state in of_topic
+                ],
+            )
+            for topic, of_topic in groupby(in_turn, lambda state: state.tp.topic)
+        ],
     )
 
 
 def list_offsets_request(
-    tp: TopicPartition, timestamp: int, settings: ConsumerSettings
+    timestamps: Mapping[TopicPartition, int], settings: ConsumerSettings
 ) -> ListOffsetsRequest:
-    """Asks for the offset that belongs to a timestamp, or to a special one such as LATEST."""
-    partition = ListOffsetsPartition(partition_index=tp.partition, timestamp=timestamp)
+    """Asks for the offsets that belong to timestamps, or to special ones such as LATEST."""
     return ListOffsetsRequest(
         replica_id=-1,
         isolation_level=isolation_number(settings.isolation_level),
-        topics=[ListOffsetsTopic(name=tp.topic, partitions=[partition])],
+        topics=[
+            ListOffsetsTopic(
+                name=topic,
+                partitions=[
+                    ListOffsetsPartition(
+                        partition_index=index, timestamp=timestamps[TopicPartition(topic, index)]
+                    )
+                    for index in indexes
+                ],
+            )
+            for topic, indexes in by_topic(timestamps).items()
+        ],
     )

@@ -24,6 +24,7 @@ shares a lock with it. Every attribute can have changed after that. The owner ma
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -34,6 +35,7 @@ from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import ASK_AGAIN, Exchange
 from kcluster.client_core.membership import CONSUMER, Membership, MembershipSettings, State
 from kcluster.client_core.offsets import GroupOffsets
+from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError
 from kcluster.model import TopicPartition
 
@@ -44,6 +46,9 @@ records since the last commit are delivered again."""
 TAKEN_RECORDS: Final = 500
 """How many records `take` returns at most, unless it is called with a limit (`max.poll.records`). A
 program that needs more than `rebalance_ms` for them leaves the group, and gets the same again."""
+
+GAPS_MS: Final = 100
+"""How often all partitions are checked for offsets without records; see `_pass_gaps`."""
 
 COMMITTING: Final = frozenset({State.STABLE, State.GIVING_UP})
 """The states in which the group accepts commits of this member."""
@@ -83,7 +88,7 @@ class GroupConsumerCore:
         self,
         exchange: Exchange,
         group: str,
-        topics: list[str],
+        topics: list[str] | re.Pattern[str],
         start: From,
         *,
         membership: MembershipSettings | None = None,
@@ -101,6 +106,11 @@ class GroupConsumerCore:
         their offsets before."""
         self.consumer = ConsumerCore(exchange, consumer)
         self.coordination = Coordination(exchange, group)
+        self._pattern: TopicPattern | None = None
+        if isinstance(topics, re.Pattern):
+            self._pattern, topics = TopicPattern(exchange, topics, self._listed), []
+        self._awaits_topics = False
+        """This member joins as soon as it knows which topics match its pattern."""
         self.membership: Membership | ConsumerMembership
         if membership is not None and membership.protocol == CONSUMER:
             self.membership = ConsumerMembership(
@@ -113,6 +123,7 @@ class GroupConsumerCore:
         self._start = start
         self._commit_ms = commit_ms
         self._commit_at_ms = 0
+        self._gaps_at_ms = 0
         self._unplaced: set[TopicPartition] = set()
         """Partitions without a committed offset, whose first position is not known yet."""
         self._undone: dict[TopicPartition, int] = {}
@@ -128,6 +139,8 @@ class GroupConsumerCore:
         The caller removes them."""
         self._missing: set[str] = set()
         """Topics that do not exist, and were reported in `consumer.problems`."""
+        self._descriptions = 0
+        """`exchange.descriptions` when `_missing` was brought up to date."""
         self._giving_up: _GivingUp | None = None
         self._poll_by_ms: int | None = None
         """When this member leaves the group, unless the program polls before."""
@@ -139,7 +152,11 @@ class GroupConsumerCore:
         for topic in self.membership.topics:
             self.exchange.follow(topic, now_ms)
         self._poll_by_ms = now_ms + self.membership.settings.rebalance_ms
-        self.membership.join(now_ms)
+        if self._pattern is None:
+            self.membership.join(now_ms)
+        else:
+            self._awaits_topics = True
+            self._pattern.list_topics(now_ms)
 
     def polled(self, now_ms: int) -> None:
         """The program polls: call this when a poll begins, and each time that it goes on waiting.
@@ -152,7 +169,7 @@ class GroupConsumerCore:
             self.membership.come_back(now_ms)
 
     def leave(self, now_ms: int) -> None:
-        self._poll_by_ms = None
+        self._poll_by_ms, self._awaits_topics = None, False
         self.membership.leave(now_ms)
         self.pump(now_ms)
 
@@ -162,7 +179,7 @@ class GroupConsumerCore:
         if not self.membership.presence.is_sure:
             return []
         taken = self.consumer.take(TAKEN_RECORDS if limit is None else limit)
-        self._undone.update(self.consumer.last_taken)
+        self._undone.update(self.consumer.buffer.last_taken)
         return taken
 
     def done_all(self) -> None:
@@ -179,6 +196,7 @@ class GroupConsumerCore:
             if tp in self.membership.owned:
                 self.offsets.move(tp, offset)
                 self._moved.add(tp)
+        self._pass_gaps(list(self.offsets.uncommitted))
         self._commit_at_ms = now_ms
         self.pump(now_ms)
 
@@ -187,15 +205,15 @@ class GroupConsumerCore:
         for tp, offset in offsets.items():
             if tp in self.membership.owned:
                 self.offsets.move(tp, offset)
-                self.offsets.committed[tp] = offset
+                self.offsets.note_committed(tp, offset)
                 if self._undone.get(tp, offset) < offset:
                     del self._undone[tp]
 
-    def seek(self, tp: TopicPartition, start: From, now_ms: int) -> None:
+    def seek(self, tp: TopicPartition, start: From) -> None:
         """Continue reading at `start`. Later commits follow the new position, even if it is lower
         than the committed offset."""
         self._went_back(tp)
-        self.consumer.seek(tp, start, now_ms)
+        self.consumer.seek(tp, start)
 
     @property
     def revoking(self) -> list[TopicPartition]:
@@ -221,7 +239,7 @@ class GroupConsumerCore:
 
     def done(self, taken: Iterable[Consumed]) -> None:
         """Mark these records, and all before them in their partitions, as processed."""
-        reading = self.consumer.positions()
+        reading = self.consumer.assignment
         for consumed in taken:
             tp, offset = consumed.tp, consumed.record.offset
             # Ignore records that were taken in an earlier generation: the member that had the
@@ -234,7 +252,7 @@ class GroupConsumerCore:
 
     @property
     def is_out(self) -> bool:
-        return self.membership.state is State.OUT
+        return self.membership.state is State.OUT and not self._awaits_topics
 
     @property
     def problem(self) -> ApiError | None:
@@ -249,9 +267,7 @@ class GroupConsumerCore:
         if membership.state is not State.STABLE or self.consumer.has_records:
             return False
         if membership.owned:
-            return membership.owned == self.consumer.positions().keys() and (
-                self.consumer.is_at_end()
-            )
+            return membership.owned == self.consumer.assignment and self.consumer.is_at_end()
         return True
 
     def next_deadline(self) -> int | None:
@@ -286,7 +302,9 @@ class GroupConsumerCore:
             self._unplaced.discard(tp)
             self.offsets.done(tp, self.consumer.begin_offset(tp))
             self._commit_at_ms = now_ms
-        self._pass_gaps()
+        if now_ms >= self._gaps_at_ms:
+            self._gaps_at_ms = now_ms + GAPS_MS
+            self._pass_gaps(self.consumer.assignment)
         if now_ms >= self._commit_at_ms and self._may_commit() and self.offsets.commit(now_ms):
             self._commit_at_ms = now_ms + self._commit_ms
         self._go_on_giving_up(now_ms)
@@ -318,6 +336,15 @@ class GroupConsumerCore:
 
     # --- steps
 
+    def _listed(self, topics: list[str], now_ms: int) -> None:
+        """These topics match the pattern."""
+        assert self._pattern is not None
+        self.membership.subscribe(topics, now_ms)
+        self._pattern.forget_deleted({tp.topic for tp in self.membership.owned})
+        if self._awaits_topics:
+            self._awaits_topics = False
+            self.membership.join(now_ms)
+
     def _may_commit(self) -> bool:
         return self.membership.state in COMMITTING and self.coordination.is_known
 
@@ -337,24 +364,22 @@ class GroupConsumerCore:
             start = self.consumer.start_of(tp, self._start)
         self.offsets.epochs[tp] = self.consumer.add(tp, start, now_ms, epoch)
 
-    def _pass_gaps(self) -> None:
+    def _pass_gaps(self, partitions: Iterable[TopicPartition]) -> None:
         """Commit the end of the log when all records are processed. After the last record there may
         be offsets without one, because of compaction or the marker of a transaction; without this,
         the group would have a lag."""
         if self.is_transactional:
             return  # This commit could arrive after that of a transaction, and replace it.
-        for tp, position in self.consumer.positions().items():
-            is_done = tp not in self._undone and not self.consumer.is_buffered(tp)
-            if tp in self._moved:
-                continue
-            at = self.offsets.position(tp)
-            if is_done and at is not None and at < position:
-                self.offsets.done(tp, position)
+        for tp in partitions:
+            if tp not in self._undone and tp not in self._moved:
+                at, position = self.offsets.position(tp), self.consumer.drained_position(tp)
+                if at is not None and at < position:
+                    self.offsets.done(tp, position)
 
     def _stop_reading(self, partitions: list[TopicPartition]) -> None:
-        self._pass_gaps()
+        self._pass_gaps(partitions)
+        self.consumer.remove(partitions)
         for tp in partitions:
-            self.consumer.remove(tp)
             self._unplaced.discard(tp)
             self._moved.discard(tp)
             if self._undone.pop(tp, None) is not None:
@@ -377,7 +402,10 @@ class GroupConsumerCore:
 
     def _look_at_topics(self, now_ms: int) -> None:
         """Report each topic that does not exist, once. The others are read meanwhile, and this one
-        as soon as it exists."""
+        as soon as it exists. A topic that has matched a pattern may be deleted."""
+        if self._pattern is not None or self._descriptions == self.exchange.descriptions:
+            return
+        self._descriptions = self.exchange.descriptions
         for topic in self.membership.topics:
             view = self.exchange.topics.get(topic)
             if view is None:

@@ -63,7 +63,7 @@ class GroupLeader:
         """Whether the partitions of all topics are known, or the time to wait for that is over."""
         if now_ms >= self._until_ms:
             return True
-        has_metadata = self._exchange.descriptions > self._described_before
+        has_metadata = not self._topics or self._exchange.descriptions > self._described_before
         return has_metadata and all(map(self._is_known, self._topics))
 
     def assign(self, now_ms: int) -> list[SyncGroupRequestAssignment]:

@@ -92,6 +92,8 @@ class Membership:
         self.coordination = coordination
         self.exchange = coordination.exchange
         self.topics = sorted(topics)
+        self._joined_with = self.topics
+        """The topics in the last JoinGroup request."""
         self.state = State.OUT
         self.member_id = ""
         self.generation = NO_GENERATION
@@ -130,6 +132,12 @@ class Membership:
         assert self.state is State.OUT, self.state
         self._enter(State.JOINING, now_ms)
         self.pump(now_ms)
+
+    def subscribe(self, topics: list[str], now_ms: int) -> None:
+        """Read these topics from now on. A change starts a rebalance, in place of a heartbeat."""
+        self.topics = sorted(topics)
+        if self.state is State.STABLE and self.topics != self._joined_with:
+            self._at_ms = now_ms
 
     def leave(self, now_ms: int) -> None:
         """Give up all partitions and leave the group. The state is OUT when the coordinator has
@@ -214,7 +222,9 @@ class Membership:
         elif self.state is State.LEAVING:
             self._at_ms = now_ms + self.exchange.patience.backoff_ms
             self._ask_to_leave("the consumer is being closed", now_ms)
-        elif self.state is State.STABLE and self.is_leader and self._leader.has_news(now_ms):
+        elif self.state is State.STABLE and (
+            self.topics != self._joined_with or (self.is_leader and self._leader.has_news(now_ms))
+        ):
             self._rejoin(now_ms)
         else:
             self._ask_to_stay(now_ms)
@@ -348,7 +358,7 @@ class Membership:
         # A member that gives up all partitions before it joins can have either assignor. The group
         # takes the first one that all its members support.
         assignors = [COOPERATIVE_STICKY] if self.is_cooperative else [RANGE, COOPERATIVE_STICKY]
-        owned = sorted(self.owned)
+        owned, self._joined_with = sorted(self.owned), self.topics
         self._ask(
             JoinGroupRequest(
                 group_id=self.coordination.key,
@@ -442,7 +452,7 @@ class Membership:
             message = f"{self.coordination.name}: its leader has sent a damaged assignment: {error}"
             self._end(ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, message), now_ms)
             return
-        if any(tp.topic not in self.topics for tp in assigned):
+        if {tp.topic for tp in assigned}.difference(self._joined_with):
             # A static member that comes back with other topics first gets its old partitions. This
             # JoinGroup names another generation than the last one, so a rebalance follows.
             self._enter(State.JOINING, now_ms + self.exchange.patience.backoff_ms)

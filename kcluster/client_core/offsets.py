@@ -41,8 +41,8 @@ class GroupOffsets:
         """What was read of each partition. The owner adds them, `forget` removes them."""
         self.committed: dict[TopicPartition, int] = {}
         """The committed offsets of this member's partitions."""
-        self.acknowledged: list[tuple[TopicPartition, int]] = []
-        """All successful commits in order. The owner removes them."""
+        self.uncommitted: dict[TopicPartition, int] = {}
+        """The offsets that still have to be committed."""
         self._coordination = coordination
         self._exchange = coordination.exchange
         self._membership = membership
@@ -68,21 +68,32 @@ class GroupOffsets:
         """These partitions are no longer assigned to this member."""
         for tp in partitions:
             self._unread.pop(tp, None)
-            self._done.pop(tp, None)
+            self.rewind(tp)
             self.committed.pop(tp, None)
             self.epochs.pop(tp, None)
 
     def done(self, tp: TopicPartition, offset: int) -> None:
         """All records below `offset` were processed."""
-        self._done[tp] = max(offset, self._done.get(tp, -1))
+        self.move(tp, max(offset, self._done.get(tp, -1)))
 
     def move(self, tp: TopicPartition, offset: int) -> None:
         """Commit `offset` next, even if it is lower than an earlier one."""
         self._done[tp] = offset
+        if self.committed.get(tp) == offset:
+            self.uncommitted.pop(tp, None)
+        else:
+            self.uncommitted[tp] = offset
+
+    def note_committed(self, tp: TopicPartition, offset: int) -> None:
+        """The group has this offset."""
+        self.committed[tp] = offset
+        if tp in self._done:
+            self.move(tp, self._done[tp])
 
     def rewind(self, tp: TopicPartition) -> None:
         """The consumer has changed its position: the next `done` counts, even if it is lower."""
         self._done.pop(tp, None)
+        self.uncommitted.pop(tp, None)
 
     def position(self, tp: TopicPartition) -> int | None:
         """The offset that is committed, or will be next; None if there is neither."""
@@ -90,7 +101,12 @@ class GroupOffsets:
 
     def is_committed(self, partitions: Iterable[TopicPartition]) -> bool:
         """Whether all offsets of these partitions are committed, and no commit is in flight."""
-        return not self._is_committing and not any(tp in self.uncommitted() for tp in partitions)
+        return not self._is_committing and self.uncommitted.keys().isdisjoint(partitions)
+
+    def has_reached(self, tp: TopicPartition, offset: int) -> bool:
+        """Whether this offset is committed, or a higher one that has replaced it."""
+        committed = self.committed.get(tp, -1)
+        return committed == offset or (committed > offset and tp not in self.uncommitted)
 
     def read_deadline(self) -> int | None:
         """When to call `read`; None: not before a response arrives."""
@@ -100,7 +116,7 @@ class GroupOffsets:
 
     def commit_deadline(self) -> int | None:
         """The earliest time at which `commit` would send a request; None if it would not."""
-        if self._is_committing or not self._coordination.is_known or not self.uncommitted():
+        if self._is_committing or not self._coordination.is_known or not self.uncommitted:
             return None
         return self._commit_at_ms
 
@@ -125,7 +141,7 @@ class GroupOffsets:
         """Commit all offsets that are not committed yet. Returns False if nothing was sent."""
         if self._is_committing or now_ms < self._commit_at_ms or not self._coordination.is_known:
             return False
-        wanted = self.uncommitted()
+        wanted = dict(self.uncommitted)
         if not wanted:
             return False
         self._is_committing = True
@@ -187,7 +203,7 @@ class GroupOffsets:
                 continue
             self._unread.pop(tp, None)
             if partition.committed_offset >= 0:
-                self.committed[tp] = partition.committed_offset
+                self.note_committed(tp, partition.committed_offset)
             # Some clients commit a negative offset for "none". Java's client reads it so, too.
             offset = max(partition.committed_offset, -1)
             self._on_read(tp, offset, partition.committed_leader_epoch, now_ms)
@@ -211,7 +227,7 @@ class GroupOffsets:
                 if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     view = self._exchange.topics.get(tp.topic)
                     if view is None or view.error or tp.partition not in view.leaders:
-                        self._done.pop(tp, None)  # The topic was deleted.
+                        self.rewind(tp)  # The topic was deleted.
                     else:
                         # The topic is new, and the coordinator does not know it yet (seed 1601909).
                         self._commit_at_ms = now_ms + self._exchange.patience.backoff_ms
@@ -219,19 +235,14 @@ class GroupOffsets:
                 if code:
                     refusals.append(code)
                     continue
-                self.acknowledged.append((tp, wanted[tp]))
                 if tp in self._done:
-                    self.committed[tp] = wanted[tp]
+                    self.note_committed(tp, wanted[tp])
         for code in sorted(set(refusals)):
             self._commit_at_ms = now_ms + self._exchange.patience.backoff_ms
             if code in NOT_YET:
                 self._coordination.refused(code, now_ms)
             elif member == (self._membership.member_id, self._membership.generation):
                 self._membership.refused(code, now_ms)
-
-    def uncommitted(self) -> dict[TopicPartition, int]:
-        """The offsets that still have to be committed."""
-        return {tp: offset for tp, offset in self._done.items() if self.committed.get(tp) != offset}
 
 
 def fetch_request(

@@ -55,6 +55,8 @@ class Patience:
     metadata_ms: int = 300_000
     """Metadata is requested again after this time even if there was no error
     (`metadata.max.age.ms`)."""
+    pattern_ms: int = 3_000
+    """How often a consumer with a pattern lists all topics, to find new and deleted ones."""
 
     def pause_ms(self, waited_ms: int) -> int:
         """The pause before a request is repeated that has been refused for `waited_ms`.

@@ -402,7 +402,7 @@ class ProducerCore:
         """Whether the producer id is known, and the partition belongs to the transaction. If not,
         request what is missing; `_resume` is called when it is there."""
         if isinstance(self._id, ProducerTransactions):
-            if state.tp not in self._id.partitions:
+            if not self._id.has_or_adds(state.tp):
                 self._id.add(
                     each.tp
                     for each in self._partitions

@@ -170,6 +170,10 @@ class ProducerTransactions:
             self._missing.update(partitions)
             self._missing -= self.partitions
 
+    def has_or_adds(self, tp: TopicPartition) -> bool:
+        """Whether this partition belongs to the open transaction, or `add` was called for it."""
+        return tp in self.partitions or tp in self._missing
+
     def send_offsets(self, member: GroupMember, offsets: Mapping[TopicPartition, int]) -> None:
         """Commit these offsets with the open transaction. `has_sent_offsets` says when the group
         coordinator has them."""

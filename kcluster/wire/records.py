@@ -382,6 +382,13 @@ def read_parts(
 ) -> Iterator[list[Record]]:
     """The records of a batch, as `read_records` returns them, in parts. For a batch that is large
     after decompression, only one part at a time is in memory."""
+    return (records for records, _ in read_sized_parts(batch, position, limit))
+
+
+def read_sized_parts(
+    batch: Buffer, position: int = 0, limit: int | None = None
+) -> Iterator[tuple[list[Record], int]]:
+    """The parts of `read_parts`, each with its size in bytes after decompression."""
     header, packed = _packed_records(batch, position)
     for body, count in record_parts(packed, header.compression, header.record_count, limit):
         if not 0 <= count * LEAST_RECORD_BYTES <= len(body):
@@ -392,7 +399,7 @@ def read_parts(
             raise RemoteProtocolError("a record is cut short") from None
         if at != len(body):
             raise RemoteProtocolError("bytes after the last record")
-        yield records
+        yield records, at
 
 
 def _read_all(header: BatchHeader, body: bytes, count: int) -> tuple[list[Record], int]:

@@ -97,6 +97,9 @@ class ClusterOfLists:
             leader = BROKERS[partition % 3]
             self.logs.setdefault(TopicPartition(topic, partition), Log(leader))
 
+    def delete(self, topic: str) -> None:
+        self.logs = {tp: log for tp, log in self.logs.items() if tp.topic != topic}
+
     def move_leaders(self) -> None:
         for log in self.logs.values():
             choices = [id for id in BROKERS if id != log.leader and id not in self.down]
@@ -147,12 +150,16 @@ class ClusterOfLists:
 
     def _MetadataRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         topics = []
-        for asked in request.topics:
-            logs = {tp: log for tp, log in self.logs.items() if tp.topic == asked.name}
+        names = sorted({tp.topic for tp in self.logs})
+        if request.topics is not None:
+            names = [asked.name for asked in request.topics]
+        for name in names:
+            logs = {tp: log for tp, log in self.logs.items() if tp.topic == name}
             topics.append(
                 metadata.MetadataResponseTopic(
                     error_code=0 if logs else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-                    name=asked.name,
+                    name=name,
+                    is_internal=name.startswith("__"),
                     partitions=[
                         metadata.MetadataResponsePartition(
                             partition_index=tp.partition,
@@ -226,7 +233,7 @@ class ClusterOfLists:
         return list_offsets.ListOffsetsResponse(topics=topics)
 
     def _FetchRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
-        responses = []
+        responses, size = [], 0
         for topic in request.topics:
             partitions = []
             for asked in topic.partitions:
@@ -248,7 +255,10 @@ class ClusterOfLists:
                         for batch in log.batches
                         if read_header(batch).last_offset >= asked.fetch_offset
                     )
-                    data.records = bytes(next(wanted, b""))
+                    batch = bytes(next(wanted, b""))
+                    # As in Kafka, only the first batch of a response may exceed the limit.
+                    if not size or size + len(batch) <= request.max_bytes:
+                        data.records, size = batch, size + len(batch)
                 partitions.append(data)
             responses.append(fetch.FetchableTopicResponse(topic=topic.topic, partitions=partitions))
         if not any(data.records or data.error_code for r in responses for data in r.partitions):

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import re
 import struct
 
 import pytest
@@ -36,8 +37,8 @@ def read(cluster: ClusterOfLists, core: ConsumerCore, steps: int = 2000) -> list
     for _ in range(steps):
         cluster.step(core)
         out += [consumed.record.offset for consumed in core.take()]
-        if core.problems or core.is_at_end():
-            return out + [consumed.record.offset for consumed in core.take()]
+        if not core.has_records and (core.problems or core.is_at_end()):
+            return out
     raise AssertionError("the consumer never came to the end")
 
 
@@ -143,7 +144,7 @@ def test_seek_moves_forwards_and_backwards() -> None:
         (From(Place.LAST, 1), 29),
         (From(Place.OFFSET, 12), 12),
     ):
-        core.seek(TP, start, cluster.now_ms)
+        core.seek(TP, start)
         assert read(cluster, core) == list(range(first, 30))
 
 
@@ -153,7 +154,7 @@ def test_seek_drops_fetched_records() -> None:
     core.assign("orders", None, From(), 0)
     for _ in range(5):
         cluster.step(core)
-    core.seek(TP, From(Place.OFFSET, 28), cluster.now_ms)
+    core.seek(TP, From(Place.OFFSET, 28))
     assert core.take() == []
     assert read(cluster, core) == [28, 29]
 
@@ -253,7 +254,7 @@ def test_reading_goes_on_in_other_partitions_and_behind_damaged_records_after_a_
     read(cluster, core)
     assert core.is_at_end()
     assert core.positions() == {TP: 3, TopicPartition("orders", 1): 30}
-    core.seek(tp, From(Place.OFFSET, 6), cluster.now_ms)
+    core.seek(tp, From(Place.OFFSET, 6))
     assert read(cluster, core) == list(range(6, 30))
 
 
@@ -287,3 +288,33 @@ def test_missing_topics_and_partitions_are_reported() -> None:
         None: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
         TopicPartition("orders", 9): ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     }
+
+
+def test_a_pattern_follows_the_topics_that_are_created_and_deleted() -> None:
+    cluster = filled(batches=1)
+    for topic in ("orders-old", "__orders"):
+        cluster.create(topic, 1)
+    core = consumer()
+    core.assign_matching(re.compile("_*ORDERS(-eu)?", re.IGNORECASE), From(Place.END), 0)
+    assert not core.is_at_end()
+    assert read(cluster, core) == []
+    assert list(core.assignment) == [TP]
+
+    cluster.create("orders-eu", 1)
+    cluster.logs[TopicPartition("orders-eu", 0)].add(Record(b"before it was noticed"))
+    cluster.delete("orders")
+    until_ms = cluster.now_ms + 2 * core.exchange.patience.pattern_ms
+    taken = []
+    while cluster.now_ms < until_ms:
+        cluster.step(core)
+        core.tick(cluster.now_ms)
+        taken += core.take()
+    assert [(each.topic, each.offset) for each in taken] == [("orders-eu", 0)]
+    assert list(core.exchange.topics) == ["orders-eu"]
+    assert core.problems == []
+
+
+def test_a_pattern_without_topics_is_at_its_end() -> None:
+    core = consumer()
+    core.assign_matching(re.compile("nothing.*"), From(), 0)
+    assert read(filled(), core) == []

@@ -15,8 +15,7 @@ def fetched_batch(batch: bytes | bytearray, wanted: int = 0) -> FetchedBatch:
     """A batch whose source bytes are overwritten afterwards, as the consumer's buffer is."""
     buffer = bytearray(batch)
     fetched = FetchedBatch(memoryview(buffer), read_header(buffer), wanted)
-    if read_header(batch).compression:
-        buffer[:] = bytes(len(buffer))
+    buffer[:] = bytes(len(buffer))
     return fetched
 
 
@@ -24,8 +23,9 @@ def test_records_are_taken_in_order_and_up_to_the_limit() -> None:
     fetched = fetched_batch(
         build_batch([Record(b"%d" % n) for n in range(7)], base_offset=40), wanted=42
     )
-    assert (fetched.left, fetched.next_offset) == (5, 42)
+    assert fetched.next_offset == 42
     assert [record.offset for record in fetched.take(2)] == [42, 43]
+    assert (fetched.left, fetched.next_offset) == (3, 44)
     assert [record.offset for record in fetched.take(None)] == [44, 45, 46]
     assert fetched.left == 0
 
@@ -57,5 +57,6 @@ def test_a_damaged_part_is_reported_after_the_records_before_it() -> None:
     assert fetched.problem
     plain = build_batch([Record(b"x")])
     plain[HEADER_BYTES] = 0xFF
-    assert fetched_batch(plain).left == 0
-    assert fetched_batch(plain).problem
+    fetched = fetched_batch(plain)
+    assert (fetched.take(None), fetched.left) == ([], 0)
+    assert fetched.problem

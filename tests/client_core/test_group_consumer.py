@@ -3,6 +3,7 @@ processed."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -752,3 +753,28 @@ def test_a_transactional_member_learns_that_uncommitted_records_were_taken_away(
     second.join(cluster.now_ms)
     until(cluster, [second, first], lambda: is_shared(cluster, [first, second]))
     assert first.taken_away == (set() if is_committed else set(cluster.logs))
+
+
+@BOTH
+def test_a_member_with_a_pattern_rejoins_when_matching_topics_change(assignor: str) -> None:
+    cluster = group(partitions=2, records=1)
+    core = GroupConsumerCore(
+        Exchange([1, 2, 3], Patience(pattern_ms=200, topic_ms=100)), "counts",
+        re.compile("orders.*"), From(Place.END), membership=MembershipSettings(assignor=assignor),
+        consumer=ConsumerSettings(max_wait_ms=20),
+    )  # fmt: skip
+    core.join(0)
+    assert not core.is_out
+    got: list[Consumed] = []
+    until(cluster, [core], lambda: committed(cluster), got)
+    assert cluster.generation == 1
+
+    cluster.create("orders-eu", 1)
+    write(cluster, 1)
+    until(cluster, [core], lambda: committed(cluster), got)
+    assert sorted(values(got)) == [(("orders", 0), 1), (("orders", 1), 1), (("orders-eu", 0), 0)]
+
+    cluster.delete("orders")
+    until(cluster, [core], lambda: list(core.exchange.topics) == ["orders-eu"])
+    until(cluster, [core], lambda: is_shared(cluster, [core]))
+    assert core.consumer.problems == []

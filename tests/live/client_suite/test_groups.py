@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -18,6 +19,7 @@ from kcluster.client import (
     TopicPartition,
 )
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
+from kcluster.client_core.exchange import Patience
 from tests.live.client_suite.conftest import Way, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -207,3 +209,34 @@ def test_stock_members_and_ours_are_one_group(way: Way) -> None:
         stock.close()
         ours.close()
     way.admin.delete_group(group)
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer", None])
+def test_a_pattern_finds_a_topic_that_is_created_later(way: Way, protocol: str | None) -> None:
+    if protocol == "consumer":
+        way.wants(68)
+    first = way.topic()
+    fill(way, first, 1)
+    group = {} if protocol is None else {"group": f"pattern-{first}", "group_protocol": protocol}
+    pattern, patience = re.compile(f"{first}(-later)?"), Patience(pattern_ms=100)
+    with Consumer(topics=pattern, patience=patience, **group, **way.where) as consumer:
+        assert [each.topic for each in read(consumer, 1)] == [first]
+        way.admin.create_topic(f"{first}-later")
+        with Producer(**way.where) as producer:
+            producer.send(f"{first}-later", b"new")
+        assert [each.value for each in read(consumer, 1)] == [b"new"]
+        way.admin.delete_topics(f"{first}-later")
+        only = [TopicPartition(first, 0)]
+        wait_until(lambda: not consumer.poll(20) and consumer.assignment == only, "it is revoked")
+
+
+def test_commit_returns_when_the_last_record_is_followed_by_a_marker(way: Way) -> None:
+    topic = way.topic()
+    with Producer(transactional_id=topic, **way.where) as producer, producer.transaction():
+        producer.send(topic, b"committed")
+    with Consumer(
+        topics=topic, group=f"marker-{topic}", isolation_level="read_committed", **way.where
+    ) as consumer:
+        read(consumer, 1)
+        consumer.commit(timeout_s=10)
+        assert consumer.committed() == {TopicPartition(topic, 0): 2}

@@ -1,0 +1,109 @@
+"""The records that a consumer has fetched and not returned yet, and the bounds on them.
+
+Each partition has a queue of batches. Partitions that are not paused take turns, one batch each.
+
+The consumer fetches only while less than half of `buffer_bytes` is in use, and its requests to all
+brokers together ask for the other half. A broker returns its first batch even when that is larger
+than requested (KIP-74), so every record can be read.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from kcluster.client_core.assigned_partition import AssignedPartition
+from kcluster.client_core.consumer_settings import ConsumerSettings
+from kcluster.client_core.fetched_batch import FetchedBatch
+from kcluster.client_core.places import Consumed
+from kcluster.model import TopicPartition
+
+
+class FetchBuffer:
+    def __init__(self, settings: ConsumerSettings) -> None:
+        self.size_bytes = 0
+        self.last_taken: dict[TopicPartition, int] = {}
+        """The offset of the last record of each partition in the last result of `take`."""
+        self.has_made_room = False
+        """Whether `take` has made it possible to fetch more. The caller resets it."""
+        self.damaged: list[tuple[AssignedPartition, str]] = []
+        """Partitions in which `take` has found records that cannot be decoded, with the reason.
+        Their position is that of these records. The caller removes them."""
+        self._settings = settings
+        self._half_bytes = max(1, settings.buffer_bytes // 2)
+        self._ready: OrderedDict[TopicPartition, AssignedPartition] = OrderedDict()
+        """The partitions whose records `take` can return, in the order of their turns."""
+
+    @property
+    def has_records(self) -> bool:
+        return bool(self._ready)
+
+    @property
+    def is_full(self) -> bool:
+        return self.size_bytes >= self._half_bytes
+
+    def wants(self, state: AssignedPartition) -> bool:
+        """Whether more records of this partition should be fetched. This is also so when only
+        records of paused partitions fill the buffer: the caller then drops them."""
+        return (
+            not state.is_silent
+            and state.buffered < self._settings.buffer_records
+            and not (self._ready and self.size_bytes >= self._half_bytes)
+        )
+
+    def fetch_bytes(self, brokers: int) -> int:
+        """How much to request from each of so many brokers."""
+        return min(self._settings.max_bytes, max(1, self._half_bytes // brokers))
+
+    def add(self, state: AssignedPartition, batch: FetchedBatch) -> None:
+        state.batches.append(batch)
+        state.buffered += batch.left
+        self.size_bytes += batch.encoded_bytes
+        self.update(state)
+
+    def update(self, state: AssignedPartition) -> None:
+        """The partition was paused or resumed, or its batches have changed."""
+        if state.batches and not state.is_silent:
+            self._ready[state.tp] = state
+        else:
+            self._ready.pop(state.tp, None)
+
+    def drop(self, state: AssignedPartition) -> None:
+        """Drop the records of a partition, and set its position back to the first of them."""
+        if state.batches:
+            state.go_back(state.batches[0].next_offset)
+            self.size_bytes -= sum(one.encoded_bytes + one.decoded_bytes for one in state.batches)
+            state.batches.clear()
+            state.buffered = 0
+            self.update(state)
+
+    def take(self, limit: int | None) -> list[Consumed]:
+        """Return records in order within each partition: at most `limit`, and no further batch
+        once half of `buffer_bytes` has been decoded."""
+        taken: list[Consumed] = []
+        self.last_taken = {}
+        ready, was_full, decoded_bytes = self._ready, self.is_full, 0
+        while ready and (limit is None or len(taken) < limit) and decoded_bytes < self._half_bytes:
+            tp, state = next(iter(ready.items()))
+            batch = state.batches[0]
+            left, buffered = batch.left, state.buffered
+            self.size_bytes -= batch.decoded_bytes
+            if records := batch.take(None if limit is None else limit - len(taken)):
+                taken += [Consumed(tp, record) for record in records]
+                self.last_taken[tp] = records[-1].offset
+            self.size_bytes += batch.decoded_bytes
+            decoded_bytes += batch.decoded_bytes
+            state.buffered -= left - batch.left
+            if buffered >= self._settings.buffer_records > state.buffered:
+                self.has_made_room = True
+            if batch.problem:
+                self.drop(state)
+                self.damaged.append((state, batch.problem))
+            elif not batch.left:
+                state.batches.popleft()
+                self.size_bytes -= batch.encoded_bytes + batch.decoded_bytes
+                ready.move_to_end(tp)
+                self.update(state)
+        # Decoding can fill the buffer, too, so this compares with the state before the call.
+        if was_full and not (ready and self.is_full):
+            self.has_made_room = True
+        return taken

@@ -1,0 +1,64 @@
+"""Finds the topics that match the pattern of a subscription.
+
+As Java's consumer does for `subscribe(Pattern)` with either group protocol, the client lists all
+topics and compares their names itself. So a pattern has the syntax and the flags of Python's `re`.
+The whole name has to match, and internal topics never do (`exclude.internal.topics`).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection
+
+from kcluster.client_core.exchange import CLUSTER, METADATA_VERSION, Exchange
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
+
+
+class TopicPattern:
+    def __init__(
+        self,
+        exchange: Exchange,
+        pattern: re.Pattern[str],
+        on_listed: Callable[[list[str], int], None],
+    ) -> None:
+        """`on_listed(topics, now_ms)` is called with the sorted names of the matching topics, at
+        once and then every `Patience.pattern_ms`. The exchange follows all of them."""
+        self._exchange = exchange
+        self._pattern = pattern
+        self._on_listed = on_listed
+        self._existing: set[str] | None = None
+        """All topics of the cluster; None before the first response."""
+
+    def list_topics(self, now_ms: int) -> None:
+        request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+        self._exchange.ask_any(
+            request, METADATA_VERSION, MetadataResponse, self._listed, now_ms=now_ms
+        )
+
+    def forget_deleted(self, in_use: Collection[str] = ()) -> None:
+        """Have the exchange forget the topics that do not exist, except for these."""
+        for topic in sorted(self._exchange.topics.keys() - (self._existing or set())):
+            if topic not in in_use:
+                self._exchange.forget(topic)
+
+    def _listed(self, response: MetadataResponse | None, now_ms: int) -> None:
+        exchange = self._exchange
+        if response is None:
+            exchange.try_another()
+            pause_ms = exchange.patience.pause_ms(exchange.waits.note(CLUSTER, now_ms))
+            exchange.later(now_ms + pause_ms, self.list_topics)
+            return
+        exchange.waits.end(CLUSTER)
+        exchange.learn_brokers(response)
+        exchange.later(now_ms + exchange.patience.pattern_ms, self.list_topics)
+        matching = sorted(
+            topic.name
+            for topic in response.topics
+            if topic.name and not topic.is_internal and self._pattern.fullmatch(topic.name)
+        )
+        for topic in matching:
+            view = exchange.follow(topic, now_ms)
+            if self._existing is not None and topic not in self._existing:
+                view.partitions_at_first = 0  # A new topic is read from its start.
+        self._existing = {topic.name or "" for topic in response.topics}
+        self._on_listed(matching, now_ms)
