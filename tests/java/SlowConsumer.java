@@ -1,3 +1,5 @@
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -6,7 +8,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /** Java's part in tests/measure/consumer_scale.py. Arguments: address, topic, group, seconds. */
 public class SlowConsumer {
-    public static void main(String[] arguments) throws InterruptedException {
+    public static void main(String[] arguments) throws Exception {
         Map<String, Object> settings = Map.of(
             "bootstrap.servers", arguments[0], "group.id", arguments[2],
             "auto.offset.reset", "earliest", "max.poll.records", 1);
@@ -23,5 +25,6 @@ public class SlowConsumer {
         began = System.nanoTime();
         consumer.close();
         System.out.println(start + " " + (System.nanoTime() - began) / 1e9);
+        System.out.println(Files.readString(Path.of("/proc/self/status")));
     }
 }

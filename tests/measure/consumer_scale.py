@@ -22,7 +22,8 @@ TOPIC = "full"
 
 
 def read_slowly(client: str, bootstrap: str, topic: str, group: str, seconds: str) -> None:
-    """Prints the seconds until the first record, and those that `close` takes."""
+    """Prints the seconds until the first record, those that `close` takes, and what Linux says
+    about this process."""
     began = time.monotonic()
     if client == "kcluster":
         consumer = Consumer(bootstrap, topic, group=group)
@@ -43,7 +44,7 @@ def read_slowly(client: str, bootstrap: str, topic: str, group: str, seconds: st
         time.sleep(0.1)
     began = time.monotonic()
     consumer.close()
-    print(start_s, time.monotonic() - began)
+    print(start_s, time.monotonic() - began, Path("/proc/self/status").read_text())
 
 
 def main() -> None:
@@ -72,9 +73,9 @@ def main() -> None:
             "Java": tools.java("SlowConsumer", heap="2G", classes=Path(classes)),
         }.items():
             arguments = [cluster.bootstrap, TOPIC, name, str(options.seconds)]
-            with subprocess.Popen([*command, *arguments], stdout=subprocess.PIPE) as process:
-                start_s, close_s = map(float, process.stdout.read().split())
-                peak_mib = os.wait4(process.pid, 0)[2].ru_maxrss >> 10
+            words = subprocess.check_output([*command, *arguments], text=True).split()
+            start_s, close_s = map(float, words[:2])
+            peak_mib = int(words[words.index("VmHWM:") + 1]) >> 10
             print(f"{name:16} start {start_s:6.2f} s  close {close_s:6.2f} s  {peak_mib:5} MiB")
 
 
