@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import enum
+import sys
 import time
+from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated, NamedTuple
@@ -13,7 +15,8 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, process_ids
 from kcluster.errors import UsageError
-from kcluster.wire.events import TYPES, ClusterEvent, to_line
+from kcluster.observe.local_time import clock
+from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
 
 app = typer.Typer()
 
@@ -108,12 +111,14 @@ def events(
         )
     wanted = _filter(what, types, process_ids(broker, [each.id for each in known.brokers]), since)
     last = -1
-    kept: list[ClusterEvent] = []
+    kept: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _journal(directory):
         last = event.seq
         if wanted.matches(event):
             kept.append(event)
-    _print(kept[-lines:] if lines else [], output_format, known.first_id)
+    if lines:
+        _note_loss(directory, wanted, kept[0].at_ms if len(kept) == lines else wanted.since_ms)
+    _print(kept, output_format, known.first_id)
     if follow:
         _print(filter(wanted.matches, _new_events(cluster, last)), output_format, known.first_id)
 
@@ -147,6 +152,23 @@ def _journal(directory: Path) -> Iterator[ClusterEvent]:
     return read_events(directory / "logs")
 
 
+def _note_loss(directory: Path, wanted: Filter, since_ms: int) -> None:
+    """Say so if the journal has lost events that may belong to the output, which goes back to the
+    wall time `since_ms`."""
+    complete = first_after_loss(_journal(directory))
+    if complete is None:
+        return
+    oldest = next(_journal(directory), complete)
+    if wanted.types and wanted.types <= LASTING_TYPES:
+        if oldest.seq > 1 and since_ms < oldest.at_ms:
+            output.note(f"the journal is full: events before {clock(oldest.at_ms)} are gone")
+    elif since_ms < complete.at_ms:
+        text = f"the journal is full: events before {clock(complete.at_ms)} are gone"
+        if oldest.seq < complete.seq:
+            text += f", except for those of the types {', '.join(sorted(LASTING_TYPES))}"
+        output.note(text)
+
+
 def _new_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
     """Events after the one with the number `last`, as they happen."""
     from kcluster.supervisor_client.find import connect
@@ -165,9 +187,9 @@ def _print(events: Iterable[ClusterEvent], output_format: EventFormat, first_id:
 
 
 def line_of(event: ClusterEvent) -> str:
-    clock = time.strftime("%H:%M:%S", time.localtime(event.at_ms / 1000))
+    at = time.strftime("%H:%M:%S", time.localtime(event.at_ms / 1000))
     by = f"   [broker {event.process}]" if event.process >= 0 and event.topic else ""
     return (
-        f"{clock}.{event.at_ms % 1000:03d}  {event.type.upper():<10} {event.subject:<16} "
+        f"{at}.{event.at_ms % 1000:03d}  {event.type.upper():<10} {event.subject:<16} "
         f"{event.text}{by}"
     )

@@ -53,7 +53,7 @@ def why(
     \b
     kcluster why orders-0 --since 10m
     """
-    from kcluster.observe.causes import History, explain
+    from kcluster.observe.causes import empty_history, explain
     from kcluster.processes.journal import read_events
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
@@ -75,11 +75,12 @@ def why(
                 f"kcluster topic ls -c {cluster}",
                 EXIT_UNKNOWN,
             )
-        begins_ms = events[0].at_ms if events else 0
-        history = History(*tp, False, begins_ms, [], [])
+        history = empty_history(events, tp, clock)
     _print(history, since_ms, output_format)
     last = history.changes[-1] if history.changes else None
-    is_led = last is None or (last.kind != "deleted" and last.leader != NO_LEADER)
+    is_led = last is None or (
+        last.kind != "deleted" and (last.leader != NO_LEADER or last.leader_epoch < 0)
+    )
     if output_format is WhyFormat.TABLE and is_led and holder(directory) is not None:
         _explain_open_transaction(tp, cluster)
 
@@ -112,9 +113,12 @@ def _print(history: History, since_ms: int, output_format: WhyFormat) -> None:
     tp = TopicPartition(history.topic, history.partition)
     if history.changes:
         output.data(f"{tp}: {_state(history.changes[-1])}")
+    for end in history.earlier_ends:
+        if end.at_ms >= since_ms:
+            output.data(f"{clock(end.at_ms)}  {end}")
     if not history.is_whole:
         output.data(
-            f"the stored events begin at {clock(history.journal_begins_ms)};"
+            f"the stored events of partitions begin at {clock(history.journal_begins_ms)};"
             " earlier changes are not known"
         )
     for change in changes:
@@ -130,6 +134,8 @@ def _state(change: Change) -> str:
     parts = ["no leader" if change.leader == NO_LEADER else f"leader is broker {change.leader}"]
     if change.leader_epoch >= 0:
         parts.append(f"epoch {change.leader_epoch}")
+    elif change.leader == NO_LEADER:
+        parts = ["the stored events do not name its leader"]
     if isr:
         parts.append(f"ISR {isr}")
     return ", ".join(parts)

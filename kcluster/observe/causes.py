@@ -13,7 +13,7 @@ import heapq
 import itertools
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 
 import msgspec
 
@@ -21,7 +21,7 @@ from kcluster.core.traces import Cause
 from kcluster.model import NO_LEADER, TopicPartition, counted
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, Leaderships
 from kcluster.observe.process_history import UNKNOWN, Clock, ProcessHistories, is_one_decision, ms
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.events import ClusterEvent, first_after_loss
 
 FENCINGS = (Cause.PROCESS_ENDED, Cause.SESSION_EXPIRED, Cause.BROKER_RESTARTED)
 """Causes of changes that follow from the fencing of a broker."""
@@ -66,8 +66,26 @@ class History(msgspec.Struct, frozen=True):
     is_whole: bool
     """Whether it begins with the creation of the partition."""
     journal_begins_ms: int
+    """From this wall time on, the journal has the events of partitions."""
     changes: list[Change]
     leaderships: list[Leadership]
+    earlier_ends: list[Change] = []
+    """The last end of each process before `journal_begins_ms`, as changes of the kind `ended`. What
+    followed from them for the partition is not known. Empty if the history is whole."""
+
+
+def empty_history(events: Sequence[ClusterEvent], tp: TopicPartition, clock: Clock) -> History:
+    """The history of a partition without any of its changes. `events` are in journal order."""
+    first = first_after_loss(events)
+    if first is None:
+        return History(*tp, False, events[0].at_ms if events else 0, [], [])
+    processes, ends = ProcessHistories(clock), {}
+    for event in itertools.takewhile(lambda event: event.seq < first.seq, events):
+        processes.apply(event)
+        if event.event == "Died":
+            text, cause = f"{event.subject} ended", processes.end(event.broker)
+            ends[event.broker] = Change(event.seq, event.at_ms, "ended", text, [cause])
+    return History(*tp, False, first.at_ms, [], [], sorted(ends.values(), key=attrgetter("seq")))
 
 
 def explain(events: Iterable[ClusterEvent], tp: TopicPartition, clock: Clock) -> History | None:
@@ -105,9 +123,13 @@ def explain_all(
         for _, event in merged:
             partition.apply(event)
         if partition.is_known:
-            changes = _with_gaps(partition.changes, gaps)
-            found[tp] = History(
-                *tp, partition.is_whole, ordered[0].at_ms, changes, partition.leaderships.found
+            empty = empty_history(journal, tp, clock)
+            found[tp] = msgspec.structs.replace(
+                empty,
+                is_whole=partition.is_whole,
+                changes=_with_gaps(partition.changes, gaps),
+                leaderships=partition.leaderships.found,
+                earlier_ends=[] if partition.is_whole else empty.earlier_ends,
             )
     return found
 

@@ -1,7 +1,12 @@
-"""The journal of events: lines of JSON in two files of limited size.
+"""The journal of events: lines of JSON in files of limited size.
 
-    events.jsonl      new events are appended here; when it is full, it replaces
-    events.1.jsonl    which has the events before
+    events.jsonl              new events are appended here; when it is full, it replaces
+    events.1.jsonl            which has the events before
+    process-events.jsonl      a second copy of the events of LASTING_TYPES, and
+    process-events.1.jsonl    its older part
+
+One crash in a cluster with thousands of partitions fills the first two files with events about
+partitions. The other two then still say which processes have ended, and why.
 
 The files are not synced, because nothing depends on them. A line that a crash has cut short is
 skipped when the journal is read.
@@ -10,6 +15,7 @@ skipped when the journal is read.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -17,12 +23,15 @@ from pathlib import Path
 
 import msgspec
 
-from kcluster.wire.events import ClusterEvent, from_line, to_line
+from kcluster.wire.events import LASTING_TYPES, ClusterEvent, from_line, to_line
 
 FILES = ("events.1.jsonl", "events.jsonl")
 """The older one first."""
 
 FILE_BYTES = 8 << 20
+
+LASTING_FILES = ("process-events.1.jsonl", "process-events.jsonl")
+LASTING_FILE_BYTES = 1 << 20
 
 TAIL_BYTES = 256 << 10
 """The end of a file that is searched for the last events. Longer than any line."""
@@ -34,15 +43,32 @@ class Journal:
     def __init__(self, directory: Path, first_id: int, *, file_bytes: int = FILE_BYTES) -> None:
         """`first_id` is the number at which the broker ids of the cluster begin."""
         self._first_id = first_id
-        self._path = directory / FILES[1]
-        self._file_bytes = file_bytes
         self.next_seq = _last_seq(directory) + 1
+        self._all = _FilePair(directory, FILES, file_bytes)
+        self._lasting = _FilePair(directory, LASTING_FILES, min(file_bytes, LASTING_FILE_BYTES))
+
+    def append(self, events: Sequence[ClusterEvent]) -> None:
+        self._all.append(b"".join(to_line(event, self._first_id) for event in events))
+        for event in events:
+            if event.type in LASTING_TYPES:
+                self._lasting.append(to_line(event, self._first_id))
+
+    def close(self) -> None:
+        self._all.close()
+        self._lasting.close()
+
+
+class _FilePair:
+    """A file to which lines are appended. When it is full, it replaces the older file."""
+
+    def __init__(self, directory: Path, names: tuple[str, str], file_bytes: int) -> None:
+        self._older, self._path = (directory / name for name in names)
+        self._file_bytes = file_bytes
         self._open()
         if self._size and not self._ends_with_a_line():
             os.write(self._fd, b"\n")
 
-    def append(self, events: Sequence[ClusterEvent]) -> None:
-        data = b"".join(to_line(event, self._first_id) for event in events)
+    def append(self, data: bytes) -> None:
         if self._size and self._size + len(data) > self._file_bytes:
             self._turn_over()
         try:
@@ -64,7 +90,7 @@ class Journal:
 
     def _turn_over(self) -> None:
         try:
-            self._path.replace(self._path.with_name(FILES[0]))
+            self._path.replace(self._older)
             os.close(self._fd)
             self._open()
         except OSError:
@@ -100,8 +126,19 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
 
 
 def read_events(directory: Path) -> Iterator[ClusterEvent]:
-    """All events in the journal, oldest first."""
-    for name in FILES:
+    """All events in the journal, oldest first. Of the oldest time, it may have only those of
+    LASTING_TYPES: see `first_after_loss`."""
+    recent = _read(directory, FILES)
+    first = next(recent, None)
+    if first is not None:
+        lasting = _read(directory, LASTING_FILES)
+        yield from itertools.takewhile(lambda event: event.seq < first.seq, lasting)
+        yield first
+        yield from recent
+
+
+def _read(directory: Path, names: Sequence[str]) -> Iterator[ClusterEvent]:
+    for name in names:
         try:
             file = (directory / name).open("rb")
         except FileNotFoundError:

@@ -69,8 +69,9 @@ def change_rows(history: History | None, width: int) -> list[Line]:
         return [*rows, ((f" {text}", "dim"),)]
     if not history.is_whole:
         begins = clock(history.journal_begins_ms)
-        text = f"the stored events begin at {begins}; earlier changes are not known"
+        text = f"the stored events of partitions begin at {begins}; earlier changes are not known"
         rows += [((f" {line}", "dim"),) for line in wrapped(text, width - 1)]
+        rows += [row for end in reversed(history.earlier_ends) for row in _rows(end, width)]
     return rows
 
 

@@ -6,6 +6,8 @@ schema 1 that is 0. Clusters whose broker ids begin at 0 use schema 2, where it 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import msgspec
 
 from kcluster.model import COORDINATOR, OUTPUT_COORDINATOR, SUPERVISOR, output_id
@@ -36,6 +38,9 @@ TYPES = {
     "clock": "moves of the cluster's clock",
     "warning": "problems that the user should know",
 }
+
+LASTING_TYPES = frozenset({"chaos", "process", "broker"})
+"""The journal keeps events of these types for longer. They are few, and explain the others."""
 
 
 class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -71,6 +76,19 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
         about = self.process if self.broker == NO_BROKER else self.broker
         names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor"}
         return names.get(about) or f"broker {about}"
+
+
+def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
+    """The event from which on a journal is complete. None when it has not lost its oldest events.
+    `events` are those of the journal, in its order."""
+    found, expected = None, 1
+    for event in events:
+        if event.seq != expected:
+            found = event
+        if event.type not in LASTING_TYPES:
+            break
+        expected = event.seq + 1
+    return found
 
 
 _encoder = msgspec.json.Encoder()

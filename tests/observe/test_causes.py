@@ -362,6 +362,17 @@ def test_a_history_says_when_the_journal_begins_after_the_partition() -> None:
     assert str(found.changes[0]) == f"leader 1 → 2, epoch 6 → 7: {UNKNOWN}"
 
 
+def test_a_history_names_the_ends_of_processes_whose_consequences_are_gone() -> None:
+    journal = MadeUpJournal()
+    journal.killed(100, 1)
+    journal.missing(90_000)
+    journal.by(9_000, 1, t.BecameLeader("orders", 0, 2, 40, 40))
+    found = history(journal)
+    assert found.journal_begins_ms == NOON_MS + 9_000
+    assert [str(end) for end in found.earlier_ends] == ["broker 1 ended: SIGKILL by kill-broker"]
+    assert [change.kind for change in found.changes] == ["leads"]
+
+
 def test_missing_events_give_changes_without_a_cause() -> None:
     journal = MadeUpJournal()
     created(journal)

@@ -7,11 +7,15 @@ from pathlib import Path
 
 from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
-from kcluster.wire.events import ClusterEvent, from_line, to_line
+from kcluster.wire.events import ClusterEvent, first_after_loss, from_line, to_line
 
 
 def event(seq: int, text: str = "x") -> ClusterEvent:
     return ClusterEvent(seq, 1000 + seq, seq, -1, 1, "process", "Started", text, broker=1)
+
+
+def of_partition(seq: int) -> ClusterEvent:
+    return ClusterEvent(seq, 1000 + seq, seq, 1, 1, "log", "LogRecovered", "x", "orders", seq)
 
 
 def seqs(directory: Path) -> list[int]:
@@ -52,7 +56,7 @@ def test_the_journal_is_bounded_and_keeps_the_newest(tmp_path: Path) -> None:
     kept = seqs(tmp_path)
     assert kept == list(range(kept[0], 101))
     assert len(kept) >= 3
-    assert all((tmp_path / name).stat().st_size <= 1000 for name in FILES)
+    assert [path.stat().st_size <= 1000 for path in tmp_path.iterdir()] == [True] * 4
     journal.close()
     assert Journal(tmp_path, 1).next_seq == 101
 
@@ -95,3 +99,27 @@ def test_the_coordinator_is_0_unless_a_broker_has_that_id(tmp_path: Path) -> Non
         assert from_line(to_line(elected, first_id)) == elected
     assert from_line(to_line(of_broker_0, 0)) == of_broker_0
     assert (started.subject, of_broker_0.subject) == ("coordinator", "orders-0")
+
+
+def test_events_of_processes_outlast_a_flood_of_others(tmp_path: Path) -> None:
+    journal = Journal(tmp_path, 1, file_bytes=1000)
+    journal.append([event(1), of_partition(2), event(3)])
+    assert seqs(tmp_path) == [1, 2, 3]
+    assert first_after_loss(read_events(tmp_path)) is None
+    for seq in range(4, 100):
+        journal.append([of_partition(seq)])
+    journal.append([event(100)])
+    journal.close()
+    complete = first_after_loss(read_events(tmp_path))
+    assert complete is not None and complete.seq > 80
+    assert seqs(tmp_path) == [1, 3, *range(complete.seq, 101)]
+
+
+def test_a_journal_without_the_files_of_process_events_is_read(tmp_path: Path) -> None:
+    (tmp_path / FILES[1]).write_bytes(to_line(event(7), 1) + to_line(of_partition(8), 1))
+    assert seqs(tmp_path) == [7, 8]
+    assert first_after_loss(read_events(tmp_path)) == event(7)
+    journal = Journal(tmp_path, 1)
+    journal.append([event(journal.next_seq)])
+    journal.close()
+    assert seqs(tmp_path) == [7, 8, 9]

@@ -61,8 +61,8 @@ def test_changes_are_listed_with_the_newest_first_and_fit_the_width() -> None:
         "               fenced 2.3 ms after its process ended:",
         "               SIGKILL by kill-broker",
         " 12:04:31.207  created: 1 partition, replication factor 3",
-        " the stored events begin at 12:04:31.207; earlier changes",
-        " are not known",
+        " the stored events of partitions begin at 12:04:31.207;",
+        " earlier changes are not known",
     ]
     assert max(map(width_of, rows)) <= 60
 

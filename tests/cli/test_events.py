@@ -1,0 +1,33 @@
+"""`kcluster events` says when the journal has lost events that would belong to its output."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kcluster.cli import events
+from kcluster.observe.local_time import clock
+from kcluster.processes.journal import Journal
+from tests.processes.test_journal import event, of_partition
+
+GONE = (
+    f"the journal is full: events before {clock(1_090)} are gone,"
+    " except for those of the types broker, chaos, process\n"
+)
+
+
+@pytest.mark.parametrize(
+    ("types", "since_ms", "note"),
+    [("", 0, GONE), ("isr,process", 1_089, GONE), ("", 1_090, ""), ("process,broker", 0, "")],
+)
+def test_lost_events_are_noted_only_when_they_were_asked_for(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], types: str, since_ms: int, note: str
+) -> None:
+    (tmp_path / "logs").mkdir()
+    journal = Journal(tmp_path / "logs", 1, file_bytes=1)
+    for each in (event(1), of_partition(2), of_partition(90), of_partition(91)):
+        journal.append([each])
+    journal.close()
+    events._note_loss(tmp_path, events._filter(None, types, [], None), since_ms)
+    assert capsys.readouterr().err == note
