@@ -19,6 +19,7 @@ from kcluster.command_hints import typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, address_text, counted, time_text
 from kcluster.observe.held_back_texts import held_back_texts
+from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 WATCH_MS = 250
-HEALTHY_POLL_S = 0.05
+HEALTHY_POLL_S, HEALTHY_POLL_MAX_S = 0.05, 1.0
 
 NOTICES_SHOWN = 5
 """Number of notices about repaired logs that are printed without `-o wide`, and of transactions for
@@ -59,8 +60,13 @@ def status(
         bool, typer.Option("--wait-healthy", help="Wait until the cluster has no problem.")
     ] = False,
     timeout: Annotated[
-        str, typer.Option(metavar="TIME", help="Longest time to wait with --wait-healthy.")
-    ] = "30s",
+        str | None,
+        typer.Option(
+            metavar="TIME",
+            help="Longest time to wait with --wait-healthy. Without it, the wait ends after"
+            f" {STALLED_S:g} s without progress.",
+        ),
+    ] = None,
 ) -> int:
     """Show brokers, partitions, segments, sizes and lag.
 
@@ -72,18 +78,23 @@ def status(
     """
     if watch:
         _watch(cluster, output_format)
+    timeout_s = None if timeout is None else milliseconds(timeout) / 1000
     with connect(cluster) as control, BusClient() as servers:
+        asked_s = time.monotonic()
         found = ask_snapshot(control, servers)
-        deadline = time.monotonic() + milliseconds(timeout) / 1000
+        deadline = RecoveryDeadline(time.monotonic(), timeout_s)
         while wait_healthy and not found.is_healthy:
-            if time.monotonic() > deadline:
+            if deadline.has_passed(time.monotonic(), distances_of(found)):
+                waited = timeout or f"{STALLED_S:g}s without progress"
                 raise UsageError(
-                    f"cluster {cluster} is still {found.health} after {timeout}",
+                    f"cluster {cluster} is still {found.health} after {waited}",
                     "; ".join(found.problems),
                     f"kcluster status -c {cluster}",
                     EXIT_TIMED_OUT,
                 )
-            time.sleep(HEALTHY_POLL_S)
+            # Large answers take the brokers time that they need to recover.
+            time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))
+            asked_s = time.monotonic()
             found = ask_snapshot(control, servers)
     if output_format is Format.JSON:
         output.json(found)

@@ -14,6 +14,7 @@ from kcluster.cluster.running import RunningCluster
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
 from kcluster.model import NO_LEADER, TopicPartition
+from kcluster.observe.progress import STALLED_S, Distances, RecoveryDeadline
 
 WAIT_S: Final = 30.0
 POLL_S: Final = 0.005
@@ -42,26 +43,34 @@ class WaitingMethods(RunningCluster):
 
         return self._wait(led, timeout)
 
-    def wait_for_isr(self, partition: PartitionName | None = None, timeout: float = WAIT_S) -> None:
+    def wait_for_isr(
+        self, partition: PartitionName | None = None, timeout: float | None = None
+    ) -> None:
         """Wait until all replicas of the partition are in sync. Without `partition`, wait for all
-        partitions."""
+        partitions. Without `timeout`, the wait ends when no replica has joined its ISR for 30 s."""
+
+        def wanted(image: ClusterImage) -> list[TopicPartition]:
+            if partition is not None:
+                return [roles.partition_named(partition, image)]
+            return [
+                TopicPartition(name, index)
+                for name, topic in image.topics.items()
+                for index in topic.partitions
+            ]
 
         def whole(image: ClusterImage) -> str | None:
-            if partition is not None:
-                wanted = [roles.partition_named(partition, image)]
-            else:
-                wanted = [
-                    TopicPartition(name, index)
-                    for name, topic in image.topics.items()
-                    for index in topic.partitions
-                ]
-            for tp in wanted:
+            for tp in wanted(image):
                 state = roles.state_of(tp, image)
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
             return None
 
-        self._wait(whole, timeout)
+        def out_of_sync(image: ClusterImage) -> Distances:
+            for tp in wanted(image):
+                state = roles.state_of(tp, image)
+                yield from (((tp, id), id not in state.isr) for id in state.replicas)
+
+        self._wait(whole, timeout, out_of_sync)
 
     def wait_for_group(self, group: str, members: int = 1, timeout: float = WAIT_S) -> Group:
         """Wait until the consumer group is stable and has this number of members."""
@@ -75,12 +84,18 @@ class WaitingMethods(RunningCluster):
 
         return self._wait(stable, timeout)
 
-    def _wait(self, look: Callable[[ClusterImage], T | str], timeout: float) -> T:
-        """Call `look` until it returns something else than a text, which says what is missing."""
-        deadline = clock.monotonic() + timeout
-        while isinstance(found := look(self.image()), str):
-            if clock.monotonic() > deadline:
-                raise self.timed_out(found, timeout)
+    def _wait(
+        self,
+        look: Callable[[ClusterImage], T | str],
+        timeout: float | None,
+        distances: Callable[[ClusterImage], Distances] = lambda image: (),
+    ) -> T:
+        """Call `look` until it returns something else than a text, which says what is missing.
+        Without a timeout, `distances` shows whether there is progress."""
+        deadline = RecoveryDeadline(clock.monotonic(), timeout)
+        while isinstance(found := look(image := self.image()), str):
+            if deadline.has_passed(clock.monotonic(), distances(image)):
+                raise self.timed_out(found, STALLED_S if timeout is None else timeout)
             clock.sleep(POLL_S)
         return found
 

@@ -147,6 +147,8 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     system does not say."""
     disk_free: int | None = None
     """Bytes that the broker can still write on that file system."""
+    unrecovered_bytes: int | None = None
+    """While it recovers its logs at a start: the bytes that are left."""
 
     @property
     def disk_share(self) -> float | None:
@@ -560,6 +562,7 @@ def _broker(
 ) -> BrokerStatus:
     id = info.state.id
     own = report.replicas.values() if report is not None else None
+    disk_used, disk_free = _disk(info.data_dir)
     return BrokerStatus(
         id,
         info.state.pid or None,
@@ -582,7 +585,9 @@ def _broker(
         partitions.lags.get(id),
         report.counters if report is not None and report.is_current else None,
         None if registered is None else registered.rack,
-        *_disk(info.data_dir),
+        disk_used,
+        disk_free,
+        None if info.recovered is None else info.recovered[1] - info.recovered[0],
     )
 
 
