@@ -258,6 +258,10 @@ class Group:
         """Ends the current join phase or sync phase."""
         self.is_initial = False
         """This is the first join phase of an empty group, which waits for further members."""
+        self.member_writes = 0
+        """How many records that say who has left are appended, but not committed yet."""
+        self.has_unwritten_leave = False
+        """A member has left meanwhile, which is written when such a record is committed."""
         self.offsets = Offsets()
         self.outlives_offsets = False
         """Whether OffsetDelete has removed offsets of this group. The group then stays without

@@ -255,11 +255,24 @@ def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
 def _write_members(shard: GroupTable, group: Group, turn: Turn) -> None:
     """Write the current members to the log. Otherwise its last record would have members that have
     left, and the next coordinator would wait until their sessions expire, as Kafka's does."""
+
+    def done(later: Turn, _: ErrorCode) -> None:
+        group.member_writes -= 1
+        is_assigned = group.assigned == group.generation
+        if group.has_unwritten_leave and (
+            group.state is GroupState.PREPARING_REBALANCE
+            or (group.state is GroupState.COMPLETING_REBALANCE and not is_assigned)
+        ):
+            _write_members(shard, group, later)
+
+    group.has_unwritten_leave = False
     assignments = {member.id: member.assignment for member in group.members.values()}
     record = records.group_record(group, assignments, turn.wall_ms, is_settled=group.is_empty)
+    group.member_writes += 1
     try:
-        shard.append(turn, [record], None)
+        shard.append(turn, [record], done)
     except ApiError as error:
+        group.member_writes -= 1
         # The next coordinator then removes them when their sessions expire.
         turn.trace(traces.Warned(f"group {group.id}: could not write that members left: {error}"))
 
@@ -407,7 +420,10 @@ def remove(shard: GroupTable, group: Group, member: Member, turn: Turn, cause: s
     """Remove a member, and rebalance the group."""
     _take_out(shard, group, member, turn)
     rebalance_or_join(shard, group, turn, f"{member.id}: {cause}")
-    if group.members:
+    if group.members and group.member_writes:
+        # The record has all members. One for each member that leaves would take quadratic time.
+        group.has_unwritten_leave = True
+    elif group.members:
         _write_members(shard, group, turn)
 
 

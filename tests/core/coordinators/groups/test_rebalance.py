@@ -526,3 +526,17 @@ def test_the_last_to_leave_leaves_an_empty_group_also_when_that_cannot_be_writte
     assert group.state == "Stable"
     group >> Wait(12_000)
     assert group.state == "Empty"
+
+
+def test_members_that_leave_together_are_written_in_two_records() -> None:
+    names = "abcdefghij"
+    group = stable(*names)
+    group.replicates = False
+    before = len(group.log.records)
+    for name in names[1:]:
+        group >> Leave(name) << Ok(name)
+    group >> Replicate() >> Replicate()
+    assert len(group.log.records) == before + 2
+    group.replicates = True
+    group >> FailOver()
+    assert list(group.group.members) == [group.ids["a"]]
