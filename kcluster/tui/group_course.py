@@ -73,10 +73,13 @@ class Course:
         committed: Mapping[TopicPartition, int],
         ends: Mapping[TopicPartition, int],
     ) -> None:
+        last = self.samples[-1] if self.samples else None
+        if last is not None and (committed, ends) == (last.committed, last.ends):
+            self._append(last._replace(at_ms=at_ms))  # The samples share their offsets.
+            return
         lag = sum(max(0, ends[tp] - at) for tp, at in committed.items() if tp in ends)
         read = written = 0
-        if self.samples:
-            last = self.samples[-1]
+        if last is not None:
             before, ends_before = last.committed, last.ends
             if any(at < before.get(tp, 0) for tp, at in committed.items()):
                 self.samples.clear()  # The offsets were reset, which is not reading.
@@ -85,7 +88,11 @@ class Course:
                 written = last.written + sum(
                     max(0, at - ends_before.get(tp, at)) for tp, at in ends.items()
                 )
-        self.samples.append(Sample(at_ms, committed, ends, lag, read, written))
+        self._append(Sample(at_ms, committed, ends, lag, read, written))
+
+    def _append(self, sample: Sample) -> None:
+        at_ms, lag = sample.at_ms, sample.lag
+        self.samples.append(sample)
         while (
             len(self.samples) > SAMPLES_MIN and at_ms - self.samples[0].at_ms > WINDOW_MS
         ):  # fmt: skip

@@ -10,6 +10,7 @@ for less often when their answers are large.
 
 from __future__ import annotations
 
+import itertools
 import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
@@ -27,7 +28,9 @@ SHARE: Final = 0.005
 """A page uses at most this share of a core to ask for groups: large answers come less often."""
 
 LIST_S_MAX: Final = 5.0
-"""A new group is on the screen after this time at the latest."""
+"""Groups are listed again after this time, so that new ones are soon on the screen. The offsets of
+all groups are asked for as often, unless that takes more than WHOLE_SHARE of a core."""
+WHOLE_SHARE: Final = 0.01
 
 REBALANCES: Final = frozenset(
     {"PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"}
@@ -39,10 +42,10 @@ class Found(NamedTuple):
     at_ms: int
     """Monotonic time."""
     listed: list[GroupListing] | None
-    """All groups of the cluster; None if only those on the screen were asked for."""
+    """All groups of the cluster; None if they were not listed this time."""
     committed: dict[str, dict[TopicPartition, int]]
     described: list[Group]
-    """The groups on the screen, with their members."""
+    """The groups on the screen and new ones, with their members."""
 
 
 class GroupFeed:
@@ -53,28 +56,32 @@ class GroupFeed:
         self._admin: Admin | None = None
         self._listed: list[GroupListing] = []
         self._list_at = 0.0
-        """When all groups are asked for again."""
+        """When the groups are listed again."""
+        self._whole_at = 0.0
+        """When the offsets of all groups are asked for again."""
         self.every_s = EVERY_S
         """How long to wait before the next `fetch`."""
 
     def fetch(self, shown: Collection[str]) -> Found:
-        """`shown`: the names of the groups on the screen. The first call describes all groups."""
+        """`shown`: the names of the groups on the screen. New groups are described, too."""
         began_s = time.thread_time()
         is_first = self._admin is None
         if self._admin is None:
             self._admin = Admin(cluster=self._cluster, timeout_ms=GROUPS_MS)
         admin = self._admin
-        is_whole = time.monotonic() >= self._list_at
-        if is_whole:
-            self._listed = admin.groups()
-        wanted = [each for each in self._listed if not shown or each.group in shown]
+        is_whole = time.monotonic() >= self._whole_at
+        known = {each.group for each in self._listed}
+        listed = None
+        if is_whole or time.monotonic() >= self._list_at:
+            listed = self._listed = admin.groups()
+            self._list_at = time.monotonic() + LIST_S_MAX
+        wanted = [each for each in self._listed if each.group in shown or each.group not in known]
         committed = admin.do(ops.committed_by_listed(self._listed if is_whole else wanted))
         described = admin.do(ops.describe_listed(wanted))
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
-            self._list_at = now_s + min(used_s / SHARE, LIST_S_MAX)
+            self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
         self.every_s = max(EVERY_S, used_s / SHARE if not is_whole else 0)
-        listed = self._listed if is_whole else None
         return Found(int(now_s * 1000), listed, committed, described)
 
     def close(self) -> None:
@@ -88,10 +95,12 @@ class WatchedGroup:
     listing: GroupListing
     course: Course = field(default_factory=Course)
     described: Group | None = None
-    """None until the group has been on the screen."""
+    """None until the group has been described."""
     state: str = ""
     rebalances_since_ms: int | None = None
     """Since when partitions are being assigned anew; None if they are not."""
+    topics: set[str] = field(default_factory=set)
+    """Those of `partitions`, for the filter, which looks at all groups."""
 
     def describe(self, group: Group) -> None:
         before = self.described
@@ -142,10 +151,12 @@ class GroupWatch:
         self.looks = 0
         """How many answers were taken over. While it stays the same, pages need not be drawn anew:
         the screen asks for that several times a second."""
+        self._worst_first: list[WatchedGroup] | None = None
 
     def take(self, found: Found, snapshot: ClusterSnapshot | None) -> None:
         self.now_ms = found.at_ms
         self.looks += 1
+        self._worst_first = None
         self.partitions = {
             TopicPartition(each.topic, each.partition): each
             for each in (snapshot.partitions if snapshot is not None else ())
@@ -169,6 +180,7 @@ class GroupWatch:
                 continue
             own = {tp: ends[tp] for tp in committed if tp in ends}
             watched.course.add(found.at_ms, committed, own)
+            watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
             if watched.state not in REBALANCES:
                 watched.rebalances_since_ms = None
             elif watched.rebalances_since_ms is None:
@@ -181,7 +193,9 @@ class GroupWatch:
             is_losing = group.course.is_growing and bool(group.members)
             return not is_losing, -(group.course.lag or 0), group.name
 
-        return sorted(self.groups.values(), key=key)
+        if self._worst_first is None:
+            self._worst_first = sorted(self.groups.values(), key=key)
+        return self._worst_first
 
     def high_watermark(self, tp: TopicPartition) -> int | None:
         """Where consumers read up to; None while the partition has no leader that answers."""

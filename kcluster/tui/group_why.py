@@ -81,9 +81,9 @@ def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
     stopped, moving = [], False
     for member in group.members:
         stuck = [tp for tp in member.partitions if course.samples and course.is_stuck(tp)]
-        if stuck and all(tp in stuck or not course.lag_of(tp) for tp in member.partitions):
+        if stuck and not any(map(course.lag_of, set(member.partitions).difference(stuck))):
             stopped.append((member, stuck))
-        elif any(course.read_of(tp) for tp in member.partitions):
+        elif not moving and any(course.read_of(tp) for tp in member.partitions):
             moving = True
     if not stopped:
         return None

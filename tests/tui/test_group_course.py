@@ -95,3 +95,11 @@ def test_a_long_watch_keeps_a_bounded_number_of_samples() -> None:
 )  # fmt: skip
 def test_durations_have_two_units_at_most(seconds: float, text: str) -> None:
     assert duration(seconds) == text
+
+
+def test_samples_without_a_change_share_their_offsets() -> None:
+    tp, found = TopicPartition("orders", 0), Course()
+    for second in range(10):
+        found.add(second * 1000, {tp: 5}, {tp: 7})
+    assert len({id(each.committed) for each in found.samples}) == 1
+    assert (found.lag, found.read_per_s, len(found.samples)) == (2, 0, 10)

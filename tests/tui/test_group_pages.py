@@ -237,3 +237,19 @@ def test_members_are_started_for_the_topics_of_the_group(monkeypatch: pytest.Mon
         ("billing", [*orders, "--rate", "10"]),
         ("new", ["orders", "-g", "new", "--from", "start"]),
     ]
+
+
+def test_the_name_of_each_group_is_measured_once_for_a_picture(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    page = Groups(Top(examples.view_after_a_kill()))
+    page.watch = group_examples.some()
+    measured: list[str] = []
+
+    def measure(text: str) -> int:
+        measured.append(text)
+        return width_of(text)
+
+    monkeypatch.setattr("kcluster.tui.pages.groups.width_of", measure)
+    page.draw(120, 40)
+    assert sorted(measured) == sorted(page.watch.groups)

@@ -10,7 +10,8 @@ import pytest
 from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing
 from kcluster.tui import group_watch
-from kcluster.tui.group_watch import GroupFeed
+from kcluster.tui.group_course import Course
+from kcluster.tui.group_watch import Found, GroupFeed
 from tests.tui import group_examples
 
 
@@ -28,8 +29,9 @@ class Clock:
         return self.used_s
 
 
-def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tuple[int, int]:
-    """(how often all of 50 groups were asked for, how often 10 of them), in this time."""
+def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tuple[int, int, int]:
+    """How often in this time the offsets of all 50 groups were asked for, how often those of 10,
+    and how often the groups were listed."""
     clock = Clock(cost_s)
     listed = [GroupListing(f"group-{n}", "Stable", "consumer", "classic", 1) for n in range(50)]
 
@@ -49,23 +51,37 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
         group_operations, "committed_by_listed", lambda some: dict.fromkeys(some, 0)
     )
     monkeypatch.setattr(group_operations, "describe_listed", list)
-    feed, whole, some = GroupFeed("dev"), 0, 0
+    feed, whole, some, listings = GroupFeed("dev"), 0, 0, 0
     while clock.now_s < seconds:
         found = feed.fetch([each.group for each in listed[:10]])
-        whole += found.listed is not None
-        some += found.listed is None
+        whole += len(found.committed) == 50
+        some += len(found.committed) == 10
+        listings += found.listed is not None
         clock.now_s += feed.every_s
-    return whole, some
+    return whole, some, listings
 
 
 def test_large_answers_are_asked_for_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert lists(monkeypatch, 0.00001, 30) == (30, 0)
-    assert lists(monkeypatch, 0.0002, 30) == (11, 19)
-    whole, some = lists(monkeypatch, 0.002, 60)
-    assert whole >= 60 / (2 * group_watch.LIST_S_MAX), "new groups are still noticed"
+    assert lists(monkeypatch, 0.00001, 30) == (30, 0, 30)
+    assert lists(monkeypatch, 0.0002, 30) == (11, 19, 11)
+    whole, some, listings = lists(monkeypatch, 0.002, 60)
+    assert whole <= 2 + 60 * group_watch.WHOLE_SHARE / (0.002 * 50)
+    assert listings >= 60 / (2 * group_watch.LIST_S_MAX), "new groups are still noticed"
     assert some <= 15
 
 
 def test_groups_that_lose_ground_come_before_larger_lags() -> None:
     names = [group.name for group in group_examples.some().worst_first()]
     assert names == ["billing", "page-views", "archive", "emails"]
+
+
+def test_groups_are_sorted_once_for_each_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    watch = group_examples.some()
+    judged: list[Course] = []
+    monkeypatch.setattr(Course, "is_growing", property(judged.append))
+    for _ in range(3):
+        watch.worst_first()
+    assert len(judged) == len(watch.groups)
+    watch.take(Found(0, None, {}, []), None)
+    watch.worst_first()
+    assert len(judged) == 2 * len(watch.groups)

@@ -112,3 +112,21 @@ def test_control_characters_of_clients_are_replaced() -> None:
         Reading(group("team", [FIRST, odd]), read=reads, lag=2_000), written={"orders": 50}
     )
     assert reason(watch).startswith("a\ufffd[2J …000002 has stopped reading")
+
+
+def test_the_partitions_of_a_stopped_member_are_not_compared_with_each_other() -> None:
+    compared = 0
+
+    class Counted(TopicPartition):
+        __hash__ = TopicPartition.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            nonlocal compared
+            compared += 1
+            return super().__eq__(other)
+
+    own: list[TopicPartition] = [Counted("orders", index) for index in range(100)]
+    watch = watched(Reading(group("team", [member(1, own)]), lag=50), seconds=12)
+    compared = 0
+    assert reason(watch).startswith("its members have committed nothing")
+    assert compared < 10 * len(own)

@@ -48,6 +48,8 @@ class Groups(ListPage[WatchedGroup]):
         self._feed = GroupFeed(self.view.name)
         self._on_screen: frozenset[str] = frozenset()
         """The names of the groups on the screen, for the thread that asks for them."""
+        self._longest = 0
+        """The width of the longest name."""
         self._lines: list[Line] = []
         self._drawn_for: object = None
 
@@ -77,8 +79,7 @@ class Groups(ListPage[WatchedGroup]):
         return row.name
 
     def text_of(self, row: WatchedGroup) -> str:
-        topics = {tp.topic for tp in row.partitions}
-        return f"{row.name} {group_rows.state(row)[0]} {' '.join(topics)}"
+        return f"{row.name} {group_rows.state(row)[0]} {' '.join(row.topics)}"
 
     def draw(self, width: int, height: int) -> list[Line]:
         state = self.watch.looks, width, height, self.cursor, self.filter
@@ -93,6 +94,7 @@ class Groups(ListPage[WatchedGroup]):
             )
         else:
             self.nothing = "asking the brokers"
+        self._longest = max((width_of(clean(each)) for each in self.watch.groups), default=0)
         lines = super().draw(width, height)
         self._on_screen = frozenset(
             each.name for each in self.found()[self._first : self._first + self.room]
@@ -101,9 +103,8 @@ class Groups(ListPage[WatchedGroup]):
 
     def _widths(self, width: int) -> tuple[int, int, int]:
         """The widths of the name, the graph and the reason; the last may be 0."""
-        longest = max((width_of(clean(each)) for each in self.watch.groups), default=0) + 2
         room = width - FIXED
-        name = max(NAME_MIN, min(longest, NAME_MAX, room - GRAPH_MIN))
+        name = max(NAME_MIN, min(self._longest + 2, NAME_MAX, room - GRAPH_MIN))
         graph = min(GRAPH_MAX, group_rows.whole_minutes(room - name - 2))
         reason = room - name - graph - 4
         if reason < WHY_MIN:

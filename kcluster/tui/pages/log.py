@@ -39,7 +39,8 @@ class Log(ScrollPage):
         return lines[1:] if end > LOG_BYTES else lines
 
     def fetched(self, found: list[str]) -> None:
-        self._lines, self._rows_of = found, (0, 0)
+        if found != self._lines:
+            self._lines, self._rows_of = found, (0, 0)
 
     def text(self, width: int) -> list[Line]:
         if self._rows_of != (len(self._lines), width):

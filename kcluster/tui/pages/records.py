@@ -48,6 +48,9 @@ READ_MS: Final = 10_000
 KEY_MIN, KEY_MAX, HEADERS_MAX = 4, 20, 28
 """The columns of keys and headers are as wide as their contents, within these bounds."""
 
+OFFSET_MIN: Final = 6
+"""The smallest width of the column of offsets."""
+
 WIDE: Final = 100
 """Rows of this width have a column for headers, and times with milliseconds."""
 
@@ -78,6 +81,7 @@ class Records(ListPage[Seen]):
         self._topic_id = ""
         self._format = FORMATS[0]
         self._logs: Mapping[int, Extent] = {}
+        self._offset_width = OFFSET_MIN
         self._window = RecordWindow()
         self._has_begun = False
         self._key_width, self._headers_width = KEY_MIN, 0
@@ -103,6 +107,7 @@ class Records(ListPage[Seen]):
         if self._partition is not None:
             logs = {index: log for index, log in logs.items() if index == self._partition}
         self._logs = logs
+        self._offset_width = max([OFFSET_MIN, *(len(str(log.log_end)) for log in logs.values())])
         if logs and not self._has_begun:
             self._has_begun = True
             self._window.follow(logs)
@@ -205,21 +210,18 @@ class Records(ListPage[Seen]):
         return search_text(row)
 
     def head(self, width: int) -> Line:
-        row = Row().add(f"{'PART':>4}{'OFFSET':>{self._offset_width() + 1}}  ", "dim")
+        row = Row().add(f"{'PART':>4}{'OFFSET':>{self._offset_width + 1}}  ", "dim")
         row.add(left("TIME", _time_width(width)) + "  ", "dim")
         row.add(left("KEY", self._key_width) + "  ", "dim")
         if width >= WIDE and self._headers_width:
             row.add(left("HEADERS", self._headers_width) + "  ", "dim")
         return row.add("VALUE", "dim").line()
 
-    def _offset_width(self) -> int:
-        return max(6, len(str(max((log.log_end for log in self._logs.values()), default=0))))
-
     def line(self, row: Seen, width: int) -> Line:
         record, form = row.record, self._format
         style = "dim" if row.state in (ABORTED, MARKER) else ""
         line = Row().add(f"{row.partition:>4}", "label")
-        line.add(f"{row.offset:>{self._offset_width() + 1}}  ", style)
+        line.add(f"{row.offset:>{self._offset_width + 1}}  ", style)
         line.add(left(self._time(record.timestamp, width), _time_width(width)) + "  ", "dim")
         if row.state == MARKER:
             return line.add(marker_text(row), "dim").line()
