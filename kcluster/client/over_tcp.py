@@ -144,13 +144,14 @@ class TcpTransport:
         """Wait until one of the bootstrap addresses accepts a connection. False when none does."""
         deadline = clock.monotonic() + timeout_s
         names_until = clock.monotonic() + LOOK_UP_S
-        has_warned = False
+        has_warned = is_over = False
         self.connect()
-        while not self.is_connected and not self.is_refused:
+        while not (self.is_connected or self.is_refused or is_over):
             now = clock.monotonic()
-            if now >= (names_until if self._looking else deadline):
-                break
-            if now >= deadline and not has_warned:
+            # Other threads may have kept this one from running for the whole time, so it looks at
+            # the sockets once more when the time is over.
+            is_over = now >= (names_until if self._looking else deadline)
+            if now >= deadline and not (is_over or has_warned):
                 has_warned = True
                 names = ", ".join(self._addresses[each][0] for each in self._looking)
                 logging.getLogger(LOGGER).warning(
@@ -159,7 +160,7 @@ class TcpTransport:
             is_looking = bool(self._looking)
             # If this raises, one address has refused this client, and another has accepted it.
             with contextlib.suppress(AuthenticationFailed):
-                self.wait(int(timeout_s * 1000 / 4))
+                self.wait(0 if is_over else int(timeout_s * 1000 / 4))
             if is_looking and not self._looking:
                 deadline = clock.monotonic() + timeout_s
         self._lost = []

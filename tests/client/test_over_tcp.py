@@ -210,3 +210,10 @@ def test_a_client_logs_why_it_waits(
     assert told == [
         "still waiting: no broker can be reached: broker 7: the name kafka cannot be resolved"
     ]
+
+
+def test_a_connection_counts_that_was_accepted_while_the_thread_could_not_run() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        transport = TcpTransport([server.getsockname()])
+        assert transport.reach(timeout_s=0)
+        transport.close()
