@@ -6,6 +6,7 @@ dump_log             the batches and records of a segment
 verify               a check of all files of a cluster: `kcluster verify`
 verify_log           a check of one replica
 verify_transactions  a check of its transaction indexes
+verify_compacted     a comparison of the replicas of a compacted topic
 checked_replica      the replica, and what was found
 record_json          keys, values and headers of records as JSON fields
 """

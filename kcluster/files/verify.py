@@ -3,19 +3,20 @@
     each replica        CRC, offsets and epochs of every batch; indexes and other small files (see
                         `verify_log`)
     in-sync replicas    must be identical below the high watermark. Replicas of a compacted topic
-                        are compared record by record, because each broker compacts its own log.
+                        are compared record by record, because each broker compacts its own log
+                        (see `verify_compacted`).
     coordinator         its metadata log and snapshots
 
-On a running cluster, each log is checked up to the end that its broker reports, because the file
-grows. If a partition seems damaged, it is checked again, with new reports. Retention, compaction or
-truncation may have changed the files during the first check, but real damage is found each time.
+On a running cluster, each log is checked up to the end that its broker has reported at the start,
+because the file grows. Partitions that seem damaged are checked again, with new reports. Retention,
+compaction or truncation may have changed the files meanwhile, but real damage is found each time.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -24,23 +25,21 @@ from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage, TopicImag
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Turn
-from kcluster.errors import CorruptLogError, RemoteProtocolError
+from kcluster.errors import CorruptLogError
 from kcluster.files.checked_replica import CheckedReplica, Damage, ReadOnlyFiles, StoredBatch
+from kcluster.files.verify_compacted import CompactedLog, differences
 from kcluster.files.verify_log import check_log
-from kcluster.files.verify_transactions import OpenTransactions
 from kcluster.model import COORDINATOR, TopicPartition
-from kcluster.wire.batch_header import Field
 from kcluster.wire.monitoring import ReplicaState
-from kcluster.wire.records import CONTROL, Record, read_records
 
 T = TypeVar("T")
-Records = dict[int, tuple[Record, StoredBatch]]
-"""The records of a replica with their batches, by offset."""
+ReplicaStates = dict[int, dict[tuple[str, int], ReplicaState]]
+"""What the brokers report, as {broker: {(topic, partition): state}}."""
 
 SCHEMA: Final = 1
 
-CHECKS_MAX: Final = 3
-"""How often a partition of a running cluster is checked before it counts as damaged."""
+RECHECKS: Final = 3
+"""How often the same damage must be found again in a running cluster before it is reported."""
 
 
 class Report(msgspec.Struct):
@@ -67,12 +66,19 @@ class Cluster(msgspec.Struct):
     directory: Path
     brokers: list[int]
     image: ClusterImage
-    replica_states: Callable[[], dict[int, dict[tuple[str, int], ReplicaState]]] | None = None
-    """Asks the brokers for the states of their replicas, as {broker: {(topic, partition): state}}.
-    None if the cluster is stopped."""
+    replica_states: Callable[[], ReplicaStates] | None = None
+    """Asks all brokers for the states of all their replicas. None if the cluster is stopped."""
 
     def data_dir(self, broker: int) -> Path:
         return self.directory / f"broker-{broker}"
+
+
+class _Checked(NamedTuple):
+    """The result of one check of a partition."""
+
+    replicas: list[CheckedReplica]
+    batches: int
+    damage: set[Damage]
 
 
 def read_metadata(directory: Path) -> ClusterImage:
@@ -85,33 +91,47 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
     report = Report(SCHEMA, cluster.name, cluster.replica_states is not None)
     _check_coordinator(cluster, report)
     watermarks = _check_checkpoints(cluster, report)
-    todo = [
-        (topic, state)
-        for _, topic in sorted(cluster.image.topics.items())
-        for _, state in sorted(topic.partitions.items())
-    ]
+    partitions = {
+        TopicPartition(name, index): (topic, state)
+        for name, topic in sorted(cluster.image.topics.items())
+        for index, state in sorted(topic.partitions.items())
+    }
     total = sum(path.stat().st_size for path in cluster.directory.glob("broker-*/*/*.log"))
-    for topic, state in todo:
-        tp = TopicPartition(topic.name, state.partition)
+
+    def check(tp: TopicPartition, reported: ReplicaStates) -> _Checked:
+        topic, state = partitions[tp]
+        replicas, high_watermark = _replicas(cluster, topic, state, watermarks, reported)
+        batches = _check_partition(cluster, topic, replicas, high_watermark)
+        return _Checked(replicas, batches, {damage for each in replicas for damage in each.found})
+
+    reported = cluster.replica_states() if cluster.replica_states is not None else {}
+    results: dict[TopicPartition, _Checked] = {}
+    done = 0
+    for tp in partitions:
         if progress is not None:
-            progress(str(tp), report.bytes, total)
-        seen: list[CheckedReplica] = []
-        batches = 0
-        suspected: set[Damage] = set()
-        for attempt in range(CHECKS_MAX if cluster.replica_states is not None else 1):
-            seen, high_watermark = _replicas(cluster, topic, state, watermarks)
-            batches = _check_partition(cluster, topic, seen, high_watermark)
-            found = {damage for replica in seen for damage in replica.found}
-            suspected = found if not attempt else suspected & found
-            if not suspected:
-                break
+            progress(str(tp), done, total)
+        results[tp] = check(tp, reported)
+        done += sum(replica.size for replica in results[tp].replicas)
+    for attempt in range(RECHECKS):
+        suspected = [tp for tp, result in results.items() if result.damage]
+        if not suspected or cluster.replica_states is None:
+            break
+        reported = cluster.replica_states()
+        for tp in suspected:
+            again = check(tp, reported)
+            # The findings of the first check do not count. Its reports may have been old, and a
+            # false finding can hide a real one later in the log.
+            if attempt:
+                again.damage.intersection_update(results[tp].damage)
+            results[tp] = again
+    for replicas, batches, damage in results.values():
         report.partitions += 1
-        report.replicas += len(seen)
+        report.replicas += len(replicas)
         report.batches += batches
-        report.segments += sum(replica.segments for replica in seen)
-        report.bytes += sum(replica.size for replica in seen)
-        report.damage += sorted(suspected)
-        report.notes += [note for replica in seen for note in replica.notes]
+        report.segments += sum(replica.segments for replica in replicas)
+        report.bytes += sum(replica.size for replica in replicas)
+        report.damage += sorted(damage)
+        report.notes += [note for replica in replicas for note in replica.notes]
     if progress is not None:
         progress("", total, total)
     return report
@@ -122,10 +142,10 @@ def _replicas(
     topic: TopicImage,
     state: PartitionChanged,
     watermarks: dict[int, dict[TopicPartition, int]],
+    reported: ReplicaStates,
 ) -> tuple[list[CheckedReplica], int]:
     """The replicas that can be checked, and the offset below which they must be identical."""
     tp = TopicPartition(topic.name, state.partition)
-    reported = cluster.replica_states() if cluster.replica_states is not None else {}
     found, high_watermarks = [], []
     for broker in state.replicas:
         own = reported.get(broker, {}).get((tp.topic, tp.partition))
@@ -226,75 +246,23 @@ def _check_ends(
 
 
 def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int:
-    """Compare replicas of a compacted topic below the high watermark. Records with the same offset
-    must be identical, and each replica must have the last record of each key. Tombstones may be
-    missing, because each broker deletes them at a time of its own; so may the records of aborted
-    transactions, and the markers."""
-    batches = 0
-    ends: dict[int, int] = {}
-    logs: dict[int, Records] = {}
-    for replica in replicas:
-        records: Records = {}
-        files = ReadOnlyFiles(replica.data_dir)
-        transactions = OpenTransactions(files)
-        for batch in check_log(replica):
-            batches += 1
-            ends[replica.broker] = batch.last_offset + 1
-            if batch.last_offset < high_watermark:
-                for aborted in transactions.add(batch):
-                    for offset in range(aborted.base_offset, aborted.last_offset + 1):
-                        records.pop(offset, None)
-            if batch.header[Field.ATTRIBUTES] & CONTROL:
-                continue
-            for record in _records_in(replica, files, batch):
-                if record.offset < high_watermark:
-                    records[record.offset] = record, batch
-        if replica.is_in_sync and not replica.found:
-            logs[replica.broker] = records
-    by_id = {replica.broker: replica for replica in replicas}
-    most = _most_agreed(logs, lambda one, other: _difference(one, other) is None)
-    for id, mine in logs.items():
-        if (found := _difference(mine, logs[most])) is not None:
-            what, offset = found
-            path, position = str(by_id[id].tp), -1
-            if offset in mine:
-                path, position = mine[offset][1].path, mine[offset][1].position
-            by_id[id].add(path, f"{what} broker {most}", offset, position)
-    _check_ends(replicas, ends, high_watermark, set())
-    return batches
-
-
-def _difference(mine: Records, theirs: Records) -> tuple[str, int] | None:
-    """(text, offset) of the first difference; None if there is none. The caller has to add the id
-    of the second broker to the text."""
-    for offset in sorted(mine.keys() & theirs.keys()):
-        if mine[offset][0] != theirs[offset][0]:
-            return "differs from", offset
-    last, their_last = _last_of_keys(mine.values()), _last_of_keys(theirs.values())
-    for key in last.keys() | their_last.keys():
-        if last.get(key) != their_last.get(key):
-            offset = max(last.get(key, -1), their_last.get(key, -1))
-            return f"the last record of key {key!r} is not that of", offset
-    return None
-
-
-def _last_of_keys(records: Iterable[tuple[Record, StoredBatch]]) -> dict[bytes | None, int]:
-    """Offset of the last record of each key, without keys whose last record is a tombstone."""
-    last: dict[bytes | None, int] = {}
-    for record, _ in records:
-        last[record.key] = record.offset
-        if record.value is None:
-            del last[record.key]
-    return last
-
-
-def _records_in(
-    replica: CheckedReplica, files: ReadOnlyFiles, batch: StoredBatch
-) -> Iterator[Record]:
-    try:
-        yield from read_records(files.read(batch.path, batch.position, batch.size))
-    except RemoteProtocolError as error:
-        replica.add(batch.path, str(error), batch.base_offset, batch.position)
+    """Compare the replicas of a compacted topic. Each in-sync replica without damage is compared
+    with the one that agrees with most of them."""
+    logs = [CompactedLog(replica, high_watermark) for replica in replicas]
+    found = differences(logs)
+    sound = {
+        log.replica.broker: log for log in logs if log.replica.is_in_sync and not log.replica.found
+    }
+    most = _most_agreed(
+        sound, lambda one, other: (one.replica.broker, other.replica.broker) not in found
+    )
+    for id, log in sound.items():
+        if (id, most) in found:
+            what, offset = found[id, most]
+            path, position = log.place_of(offset)
+            log.replica.add(path, f"{what} broker {most}", offset, position)
+    _check_ends(replicas, {log.replica.broker: log.end for log in logs}, high_watermark, set())
+    return sum(log.batches for log in logs)
 
 
 # --- metadata log and checkpoints ---------------------------------------------------------
