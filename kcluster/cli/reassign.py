@@ -195,7 +195,7 @@ def _plan(
         for tp in target:
             if tp not in current:
                 raise _unknown(str(tp), image, cluster)
-        return r.moves(current, {tp: ids for tp, ids in target.items() if tp in partitions})
+        return r.moves(current, {tp: target[tp] for tp in partitions if tp in target})
     running = [broker.id for broker in image.alive() if not broker.is_shutting_down]
     if to or away or replicas is not None:
         targets = _checked_brokers(image, broker_ids(to), cluster) if to else running

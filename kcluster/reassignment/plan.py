@@ -11,8 +11,9 @@ the preferred leader if the old one was that.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+import heapq
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -111,59 +112,101 @@ def balance(
     are moved first.
     """
     wanted = {tp: list(ids) for tp, ids in all.items()}
-    while step := _step_of_replicas(wanted, brokers, sizes):
-        tp, source, target = step
-        wanted[tp][wanted[tp].index(source)] = target
-    while swap := _step_of_leaders(wanted, brokers):
-        tp, leader = swap
-        wanted[tp].remove(leader)
-        wanted[tp].insert(0, leader)
+    if brokers:
+        _balance_replicas(wanted, brokers, sizes)
+        _balance_leaders(wanted, brokers)
     return wanted
 
 
-def _step_of_replicas(
+def _balance_replicas(
     wanted: Mapping[TopicPartition, list[int]],
     brokers: Collection[int],
     sizes: Mapping[TopicPartition, int],
-) -> tuple[TopicPartition, int, int] | None:
-    load = Counter(dict.fromkeys(brokers, 0))
-    of_topic: Counter[tuple[str, int]] = Counter()
-    for tp, ids in wanted.items():
-        load.update(id for id in ids if id in brokers)
-        of_topic.update((tp.topic, id) for id in ids)
-    ordered = sorted(brokers, key=lambda broker: (load[broker], broker))
-    for target in ordered:
-        for source in reversed(ordered):
-            if load[source] - load[target] < 2:
-                break
-            movable = [tp for tp, ids in wanted.items() if source in ids and target not in ids]
-            if movable:
-                best = min(
-                    movable,
-                    key=lambda tp: (
-                        of_topic[tp.topic, target] - of_topic[tp.topic, source],
-                        sizes.get(tp, 0),
-                        tp,
-                    ),
-                )
-                return best, source, target
-    return None
+) -> None:
+    """Move replicas from the broker with the most to the one with the fewest, until their numbers
+    differ by at most one. So no broker both gives and takes replicas."""
+    load = Counter(id for ids in wanted.values() for id in ids)
+    of_topic = Counter((tp.topic, id) for tp, ids in wanted.items() for id in ids)
+    movable: dict[tuple[int, int], Iterator[TopicPartition]] = {}
+    while True:
+        ordered = sorted(brokers, key=lambda broker: (load[broker], broker))
+        source, target = ordered[-1], ordered[0]
+        if load[source] - load[target] < 2:
+            return
+        if (source, target) not in movable:
+            movable[source, target] = _movable(wanted, source, target, of_topic, sizes)
+        tp = next(movable[source, target])
+        wanted[tp][wanted[tp].index(source)] = target
+        for id, change in ((source, -1), (target, 1)):
+            load[id] += change
+            of_topic[tp.topic, id] += change
 
 
-def _step_of_leaders(
-    wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int]
-) -> tuple[TopicPartition, int] | None:
-    leads = Counter(dict.fromkeys(brokers, 0))
-    leads.update(ids[0] for ids in wanted.values() if ids[0] in brokers)
-    ordered = sorted(brokers, key=lambda broker: (leads[broker], broker))
-    for target in ordered:
-        for source in reversed(ordered):
-            if leads[source] - leads[target] < 2:
-                break
-            for tp, ids in sorted(wanted.items()):
-                if ids[0] == source and target in ids:
-                    return tp, target
-    return None
+def _movable(
+    wanted: Mapping[TopicPartition, list[int]],
+    source: int,
+    target: int,
+    of_topic: Counter[tuple[str, int]],
+    sizes: Mapping[TopicPartition, int],
+) -> Iterator[TopicPartition]:
+    """Yields the best partition to move from `source` to `target`, each time for the current
+    `wanted` and `of_topic`. That is the smallest one of the topics that are most uneven between the
+    two brokers."""
+
+    def can_move(tp: TopicPartition) -> bool:
+        return source in wanted[tp] and target not in wanted[tp]
+
+    def rank(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
+        return of_topic[tp.topic, target] - of_topic[tp.topic, source], sizes.get(tp, 0), tp
+
+    largest_first: dict[str, list[TopicPartition]] = {}
+    for tp in sorted(filter(can_move, wanted), key=rank, reverse=True):
+        largest_first.setdefault(tp.topic, []).append(tp)
+    # The heap has the smallest partition of each topic. Moves can only raise a rank, so it is
+    # enough to correct an entry when it comes to the top.
+    heap = sorted(rank(left[-1]) for left in largest_first.values())
+    while heap:
+        _, _, tp = noted = heapq.heappop(heap)
+        left = largest_first[tp.topic]
+        if not can_move(tp):
+            left.pop()
+        elif noted == rank(tp):
+            yield left.pop()
+        if left:
+            heapq.heappush(heap, rank(left[-1]))
+
+
+def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int]) -> None:
+    """Reorder replicas, until no broker can pass a partition to one that leads two fewer."""
+    leads = Counter(ids[0] for ids in wanted.values())
+    # A heap of partitions for each (preferred leader, follower). Partitions that have got another
+    # leader are removed when they come to the top.
+    shared: defaultdict[tuple[int, int], list[TopicPartition]] = defaultdict(list)
+
+    def note(tp: TopicPartition) -> None:
+        leader, *followers = wanted[tp]
+        for follower in followers:
+            heapq.heappush(shared[leader, follower], tp)
+
+    def next_change() -> tuple[TopicPartition, int] | None:
+        ordered = sorted(brokers, key=lambda broker: (leads[broker], broker))
+        for target in ordered:
+            for source in reversed(ordered):
+                while leads[source] - leads[target] >= 2 and shared[source, target]:
+                    tp = heapq.heappop(shared[source, target])
+                    if wanted[tp][0] == source:
+                        return tp, target
+        return None
+
+    for tp in wanted:
+        note(tp)
+    while change := next_change():
+        tp, leader = change
+        leads[wanted[tp][0]] -= 1
+        leads[leader] += 1
+        wanted[tp].remove(leader)
+        wanted[tp].insert(0, leader)
+        note(tp)
 
 
 # --- the format of kafka-reassign-partitions --------------------------------------------------

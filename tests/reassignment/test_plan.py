@@ -84,6 +84,28 @@ def test_balance_does_not_move_replicas_of_a_broker_that_is_not_running() -> Non
     assert balance(there, [1, 2], {}) == orders([9, 2], [1, 9])
 
 
+def test_balance_spreads_each_topic() -> None:
+    there = {TopicPartition(topic, index): [1] for topic in "abc" for index in range(4)}
+    wanted = balance(there, [1, 2], {})
+    assert Counter(tp.topic for tp, ids in wanted.items() if ids == [2]) == dict.fromkeys("abc", 2)
+
+
+@pytest.mark.parametrize("topics", [1, 20, 400])
+def test_balance_looks_at_each_partition_only_a_few_times(topics: int) -> None:
+    looks = 0
+
+    class Counted(TopicPartition):
+        def __hash__(self) -> int:
+            nonlocal looks
+            looks += 1
+            return super().__hash__()
+
+    there = {Counted(f"topic-{index % topics}", index): [1, 2, 3] for index in range(400)}
+    wanted = balance({**there}, [1, 2, 3, 4], {})
+    assert Counter(ids[0] for ids in wanted.values()) == dict.fromkeys([1, 2, 3, 4], 100)
+    assert looks < 50 * len(there)
+
+
 def test_the_format_of_kafka_reassign_partitions_is_read() -> None:
     text = b'{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[3,1],'
     text += b'"log_dirs":["any","any"]}]}'
