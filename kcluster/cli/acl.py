@@ -179,7 +179,10 @@ def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
     results = admin.ask(CreateAclsRequest(creations=creations)).results
     for rule, result in zip(rules, results, strict=True):
         what = f"the ACL was not created: {_sentence(rule)}"
-        refuse(what, result.error_code, result.error_message, f"kcluster acl ls{at}")
+        # Only the message tells this refusal from that of an invalid ACL.
+        is_full = "ACLs, which is the maximum" in (result.error_message or "")
+        hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
+        refuse(what, result.error_code, result.error_message, hint)
         output.tick(_sentence(rule))
 
 

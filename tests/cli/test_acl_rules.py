@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from kcluster.cli import acl_rules
+from kcluster.cli import acl, acl_rules
 from kcluster.cli.acl_rules import Chosen, principal, resource_of
+from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
+from kcluster.limits import LIMITS
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
 
 ALICE = "User:alice"
@@ -90,3 +93,13 @@ def test_a_resource_is_a_topic_unless_its_type_is_named() -> None:
 def test_what_is_missing_or_wrong_is_named(fields: dict[str, Any], says: str) -> None:
     with pytest.raises(UsageError, match=says):
         acl_rules.rules(Chosen(**fields))
+
+
+@pytest.mark.parametrize(("user", "command"), [(ALICE, "acl rm"), ("User:", "acl ls")])
+def test_a_cluster_with_the_most_acls_suggests_to_remove_some(user: str, command: str) -> None:
+    full: Any = SimpleNamespace(image=SimpleNamespace(acls=set(range(LIMITS.acls))))
+    admin: Any = SimpleNamespace(ask=lambda request: create_acls.decide(full, request, 3))
+    rule = Acl(Resource.TOPIC, Pattern.LITERAL, "a", user, "*", Operation.READ, Permission.ALLOW)
+    with pytest.raises(UsageError) as refused:
+        acl._create(admin, [rule], "")
+    assert refused.value.hint.startswith(f"kcluster {command}")
