@@ -12,6 +12,7 @@ from kcluster.cli.kafka import groups_of, ranges, where
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, Format, OutputFormat
 from kcluster.client.admin import Admin
 from kcluster.client.resetting import new_offsets, refuse_active
+from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import Group
 from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
@@ -310,25 +311,26 @@ def delete(
 ) -> None:
     """Delete consumer groups and their committed offsets.
 
-    The groups must not have members.
+    The groups must not have members. If one of them cannot be deleted, the others still are.
 
     \b
     kcluster group delete billing
     """
     with groups_of(cluster, bootstrap) as admin:
+        names = list(dict.fromkeys(names))
+        errors = admin.do(try_delete_groups(names))
         for name in names:
-            try:
-                admin.delete_group(name)
-            except ApiError as error:
-                if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
-                    raise _no_group(name, where(cluster, bootstrap)) from None
-                if error.code is not ErrorCode.NON_EMPTY_GROUP:
-                    raise
-                raise UsageError(
-                    f"group {name} was not deleted",
-                    "it has members; stop them first",
-                    f"kcluster group members {name}{where(cluster, bootstrap)}",
-                ) from None
-            output.tick(f"group {name} deleted")
+            if name not in errors:
+                output.tick(f"group {name} deleted")
+        for name, error in errors.items():
+            if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
+                raise _no_group(name, where(cluster, bootstrap))
+            if error.code is not ErrorCode.NON_EMPTY_GROUP:
+                raise error
+            raise UsageError(
+                f"group {name} was not deleted",
+                "it has members; stop them first",
+                f"kcluster group members {name}{where(cluster, bootstrap)}",
+            )
     if output_format is Format.JSON:
         output.json({"schema": SCHEMA, "deleted": names})

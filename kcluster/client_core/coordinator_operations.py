@@ -7,8 +7,8 @@ operation times out.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypeVar
 
 from kcluster.client_core.admin import ANY, Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
@@ -35,6 +35,12 @@ LAST_TIMEOUT_MS: Final = 8_000
 """How long to wait for a response of a coordinator, at the first attempt and at most. When a
 coordinator hangs, the controller elects another after its session timeout, and Metadata names the
 new one."""
+
+KEYS_PER_REQUEST: Final = 100
+"""How many groups or transactional ids one request names. Our brokers may delay a request that
+names more by seconds (`ordinary_objects` in `kcluster/limits.py`)."""
+
+T = TypeVar("T")
 
 
 class Kind(NamedTuple):
@@ -97,6 +103,35 @@ def at_coordinator(
             if code not in REPEATED:
                 return response, broker
             yield from reason.wait(code, f"{kind.name} {key}: {ErrorCode(code).name}")
+
+
+# --- several coordinators -----------------------------------------------------------------
+
+
+def in_parts(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
+    """The items of `keys`, with each list cut into parts of at most KEYS_PER_REQUEST."""
+    return [
+        (receiver, list(all[at : at + KEYS_PER_REQUEST]))
+        for receiver, all in keys.items()
+        for at in range(0, len(all), KEYS_PER_REQUEST)
+    ]
+
+
+def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[str]]]:
+    """These groups or transactional ids by the id of their coordinator.
+
+    Keys without a coordinator are left out. All are, if the broker cannot look up several keys with
+    one request (KIP-699)."""
+    found: dict[int, list[str]] = {}
+    for broker, some in in_parts({ANY: keys}):
+        request = fc.FindCoordinatorRequest(
+            key=some[0], key_type=kind.key_type, coordinator_keys=some
+        )
+        response = yield from answered(broker, request, FIND_COORDINATOR_VERSION)
+        for each in response.coordinators:
+            if not each.error_code:
+                found.setdefault(each.node_id, []).append(each.key)
+    return found
 
 
 # --- all coordinators ---------------------------------------------------------------------

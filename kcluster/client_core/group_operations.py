@@ -6,7 +6,7 @@ repeated until the operation times out.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -19,7 +19,9 @@ from kcluster.client_core.coordinator_operations import (
     GROUPS,
     at_all_coordinators,
     at_coordinator,
+    by_coordinator,
     find_coordinator,
+    in_parts,
 )
 from kcluster.client_core.membership import CLASSIC, CONSUMER
 from kcluster.client_core.offsets import (
@@ -35,7 +37,7 @@ from kcluster.client_core.operations import (
     offsets,
     refuse,
 )
-from kcluster.errors import ErrorCode, RemoteProtocolError
+from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, decode_assignment
 from kcluster.wire.messages import consumer_group_describe as cd
@@ -106,16 +108,17 @@ def describe_groups(
     wanted = None if names is None else list(names)
     while True:
         listed = {each.group: each for each in (yield from groups())}
+        chosen = [listed[name] for name in (listed if wanted is None else wanted) if name in listed]
+        described = {each.group: each for each in (yield from describe_listed(chosen))}
         found: list[r.Group] = []
-        for name in listed if wanted is None else wanted:
-            if name not in listed:
-                continue
-            group = yield from _described(listed[name])
+        for each in chosen:
+            # A request of its own shows why a group was left out.
+            group = described.get(each.group) or (yield from _described(each))
             if group is None:
                 break
             found.append(group)
         else:
-            return (yield from _with_offsets(found)) if with_offsets else found
+            return (yield from _with_offsets(found, chosen)) if with_offsets else found
         yield Pause()
 
 
@@ -138,8 +141,8 @@ def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
 
 
 def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
-    """The states and members of listed groups, with one request for all groups of a coordinator and
-    protocol. Groups that have moved, changed or gone since are left out."""
+    """The states and members of listed groups, with one request for many groups of a coordinator
+    and protocol. Groups that have moved, changed or gone since are left out."""
     by_name = {each.group: each for each in listed}
     names: dict[tuple[int, bool], list[str]] = {}
     for each in by_name.values():
@@ -152,7 +155,7 @@ def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]
             else de.DescribeGroupsRequest(groups=some),
             timeout_ms=FIRST_TIMEOUT_MS,
         )
-        for (coordinator, is_consumer), some in names.items()
+        for (coordinator, is_consumer), some in in_parts(names)
     ]
     return [
         _consumer_group(by_name[each.group_id], each)
@@ -168,10 +171,10 @@ def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]
 def committed_by_listed(
     listed: Iterable[r.GroupListing],
 ) -> Operation[dict[str, dict[TopicPartition, int]]]:
-    """The committed offsets of listed groups by the group's name, with one request to each
-    coordinator (KIP-709). Groups that have moved or gone since are left out."""
+    """The committed offsets of listed groups by the group's name, with one request for many groups
+    of a coordinator (KIP-709). Groups that have moved or gone since are left out."""
     names: dict[int, list[str]] = {}
-    for each in listed:
+    for each in {each.group: each for each in listed}.values():
         names.setdefault(each.coordinator, []).append(each.group)
     responses = yield [
         Ask(
@@ -182,7 +185,7 @@ def committed_by_listed(
             OFFSET_FETCH_VERSION,
             FIRST_TIMEOUT_MS,
         )
-        for coordinator, some in names.items()
+        for coordinator, some in in_parts(names)
     ]
     return {
         group.group_id: {
@@ -303,18 +306,19 @@ def committed(
     }
 
 
-def _with_offsets(found: list[r.Group]) -> Operation[list[r.Group]]:
-    committed_offsets: list[dict[TopicPartition, int]] = []
+def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operation[list[r.Group]]:
+    by_group = yield from committed_by_listed(listed)
     for group in found:
-        committed_offsets.append((yield from committed(group.group)))
-    wanted = {tp for each in committed_offsets for tp in each}
+        if group.group not in by_group:
+            by_group[group.group] = yield from committed(group.group)
+    wanted = {tp for each in by_group.values() for tp in each}
     wanted.update(tp for group in found for each in group.members for tp in each.partitions)
     known = yield from led(wanted)
     starts = yield from offsets(known, EARLIEST)
     ends = yield from offsets(known, LATEST)
     return [
-        msgspec.structs.replace(group, partitions=_rows(group, its_offsets, starts, ends))
-        for group, its_offsets in zip(found, committed_offsets, strict=True)
+        msgspec.structs.replace(group, partitions=_rows(group, by_group[group.group], starts, ends))
+        for group in found
     ]
 
 
@@ -361,6 +365,36 @@ def delete_group(group: str) -> Operation[None]:
         lambda each: each.results[0].error_code,
     )
     refuse(response.results[0].error_code, None, f"group {group}")
+
+
+def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
+    """Delete groups, with one request for many groups of a coordinator. Returns the errors of those
+    that were not deleted, as `delete_group` raises them."""
+    coordinators = yield from by_coordinator(GROUPS, names)
+    responses = yield [
+        Ask(broker, dg.DeleteGroupsRequest(groups_names=some))
+        for broker, some in in_parts(coordinators)
+    ]
+    codes = {
+        each.group_id: each.error_code
+        for response in responses
+        if response is not None
+        for each in response.results
+    }
+    errors = {}
+    for name in names:
+        try:
+            if name not in codes or codes[name] in NOT_YET:
+                yield from delete_group(name)
+            else:
+                refuse(codes[name], None, f"group {name}")
+        except ApiError as error:
+            errors[name] = error
+            if error.code in NOT_YET:
+                # The operation has timed out, so it must not send another request.
+                left = [each for each in names[names.index(name) :] if codes.get(each) != 0]
+                return errors | dict.fromkeys(left, error)
+    return errors
 
 
 def commit(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:

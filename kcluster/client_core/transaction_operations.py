@@ -21,6 +21,7 @@ from kcluster.client_core.coordinator_operations import (
     TRANSACTIONS,
     at_all_coordinators,
     at_coordinator,
+    in_parts,
 )
 from kcluster.client_core.operations import Reason, at_leaders, refuse, topics
 from kcluster.errors import ApiError, ErrorCode
@@ -76,20 +77,21 @@ def _describe(is_wanted: Callable[[r.TransactionListing], bool]) -> Operation[li
             for each in (yield from transactions()):
                 if is_wanted(each):
                     ids.setdefault(each.coordinator, []).append(each.transactional_id)
+            parts = in_parts(ids)
             responses = yield [
                 Ask(
                     broker,
                     dt.DescribeTransactionsRequest(transactional_ids=some),
                     timeout_ms=FIRST_TIMEOUT_MS,
                 )
-                for broker, some in ids.items()
+                for broker, some in parts
             ]
             if None in responses:
                 yield from reason.wait(ErrorCode.COORDINATOR_NOT_AVAILABLE)
                 continue
             states = [
                 (state, broker)
-                for broker, response in zip(ids, responses, strict=True)
+                for (broker, _), response in zip(parts, responses, strict=True)
                 for state in response.transaction_states
             ]
             codes = {state.error_code for state, _ in states}

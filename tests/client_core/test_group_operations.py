@@ -9,9 +9,12 @@ import pytest
 
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.limits import LIMITS
 from kcluster.model import TopicPartition
 from kcluster.wire.messages import consumer_group_describe as cd
+from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import describe_groups as de
+from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages import offset_fetch as of
 from kcluster.wire.messages.metadata import MetadataResponseBroker
@@ -129,6 +132,70 @@ def test_many_groups_need_one_request_for_each_coordinator_and_protocol() -> Non
     assert [type(each.request).__name__ for each in cluster.asked] == [
         "DescribeGroupsRequest", "ConsumerGroupDescribeRequest", "OffsetFetchRequest"
     ]  # fmt: skip
+
+
+def test_many_groups_are_described_with_as_many_requests_as_two() -> None:
+    few, many = Coordinated(), Coordinated()
+    many.types |= {f"more-{number}": "classic" for number in range(40)}
+    for cluster in (few, many):
+        found = run(cluster, group_operations.describe_groups())
+        assert [each.group for each in found] == sorted(cluster.types)
+        assert {each.partitions[1].lag for each in found} == {2}
+    assert len(many.asked) == len(few.asked)
+
+
+class Deleting(Coordinated):
+    """The group `modern` has members. The coordinator may still be loading `classic`."""
+
+    loading = 0
+    """How many requests find that `classic` is not loaded."""
+
+    def _FindCoordinatorRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        found = [fc.Coordinator(key=key, node_id=COORDINATOR) for key in request.coordinator_keys]
+        return fc.FindCoordinatorResponse(coordinators=found)
+
+    def _DeleteGroupsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        self.loading -= 1
+        results = [dg.DeletableGroupResult(group_id=name) for name in request.groups_names]
+        for result in results:
+            if result.group_id == "modern":
+                result.error_code = ErrorCode.NON_EMPTY_GROUP
+            elif result.group_id == "classic" and self.loading >= 0:
+                result.error_code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+            else:
+                del self.types[result.group_id]
+        return dg.DeleteGroupsResponse(results=results)
+
+
+@pytest.mark.parametrize(("loading", "requests"), [(0, 2), (1, 4)])
+def test_many_groups_are_deleted_with_one_request(loading: int, requests: int) -> None:
+    cluster = Deleting()
+    cluster.loading = loading
+    cluster.types |= {f"more-{number}": "classic" for number in range(40)}
+    errors = run(cluster, group_operations.try_delete_groups(list(cluster.types)))
+    assert list(errors) == list(cluster.types) == ["modern"]
+    assert errors["modern"].code is ErrorCode.NON_EMPTY_GROUP
+    assert len(cluster.asked) == requests
+
+
+def test_no_request_names_so_many_groups_that_a_broker_delays_it() -> None:
+    cluster = Deleting()
+    cluster.types = {f"group-{number}": "classic" for number in range(250)}
+    assert len(run(cluster, group_operations.describe_groups())) == 250
+    assert run(cluster, group_operations.try_delete_groups(list(cluster.types))) == {}
+    assert not cluster.types
+    for field in ("groups", "coordinator_keys", "groups_names"):
+        counts = {len(getattr(each.request, field, ())) for each in cluster.asked}
+        assert counts == {0, 50, LIMITS.ordinary_objects}
+
+
+def test_after_a_timeout_it_is_known_which_groups_were_deleted() -> None:
+    cluster = Deleting()
+    cluster.loading = 1_000_000
+    cluster.types["other"] = "classic"
+    errors = run(cluster, group_operations.try_delete_groups(list(cluster.types)))
+    assert list(errors) == list(cluster.types) == ["classic", "modern"]
+    assert errors["classic"].code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 
 
 def test_committed_offsets_wait_for_a_transaction_only_if_asked() -> None:
