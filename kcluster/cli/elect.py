@@ -9,6 +9,7 @@ import typer
 from kcluster.cli import kafka, output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, milliseconds
 from kcluster.errors import ErrorCode, UsageError
+from kcluster.model import by_topic
 
 app = typer.Typer()
 
@@ -45,10 +46,7 @@ def elect_leaders(
     from kcluster.wire.messages import elect_leaders as m
 
     with kafka.any_of(cluster) as (broker, _, _):
-        wanted: dict[str, list[int]] = {}
-        for text in names or []:
-            topic, partitions = kafka.find_partitions(broker, text)
-            wanted[topic.name] = sorted({*wanted.get(topic.name, []), *partitions})
+        wanted = by_topic(kafka.find_partitions(broker, names)) if names else {}
         topics = [
             m.TopicPartitions(topic=name, partitions=indexes) for name, indexes in wanted.items()
         ]

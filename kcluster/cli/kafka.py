@@ -13,7 +13,7 @@ from kcluster.client_core.admin import OPERATION_MS
 from kcluster.client_core.results import Topic
 from kcluster.command_hints import is_local
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
-from kcluster.model import TopicPartition, counted
+from kcluster.model import TopicPartition, by_topic, counted
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.requests import KafkaConnection, any_broker
@@ -96,9 +96,9 @@ def groups_of(
 def ranges(partitions: Sequence[TopicPartition]) -> str:
     """Partitions in short form, such as "clicks 1; orders 0-3,7"."""
     texts = []
-    for topic in sorted({tp.topic for tp in partitions}):
+    for topic, indexes in by_topic(partitions).items():
         runs: list[list[int]] = []
-        for index in sorted(tp.partition for tp in partitions if tp.topic == topic):
+        for index in indexes:
             if runs and runs[-1][1] == index - 1:
                 runs[-1][1] = index
             else:
@@ -117,20 +117,21 @@ def metadata(broker: KafkaConnection, names: list[str] | None) -> Any:
     return broker.request(m.MetadataRequest(topics=topics, allow_auto_topic_creation=False))
 
 
-def find_partitions(broker: KafkaConnection, text: str) -> tuple[Any, list[int]]:
-    """The topic, as in a Metadata response, and the partitions that `NAME` or `NAME-P` stands for.
-    If there is both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. UsageError
-    when there is neither."""
-    topics = {topic.name: topic for topic in metadata(broker, None).topics}
+def find_partitions(broker: KafkaConnection, texts: Sequence[str]) -> set[TopicPartition]:
+    """The partitions that these texts stand for, each of which is `NAME` or `NAME-P`. If there is
+    both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. UsageError when there is
+    neither."""
     known = {
-        name: sorted(p.partition_index for p in topic.partitions) for name, topic in topics.items()
+        topic.name: [each.partition_index for each in topic.partitions]
+        for topic in metadata(broker, None).topics
     }
-    name, partitions = _find(known, text)
-    return topics[name], partitions
+    found = (_find(known, text) for text in texts)
+    return {TopicPartition(name, index) for name, indexes in found for index in indexes}
 
 
 def find_topic(admin: Admin, text: str, hint: str = "") -> tuple[Topic, list[int]]:
-    """The same, for any Kafka cluster. `hint`: the result of `where`."""
+    """The topic and the partitions that one such text stands for, in any Kafka cluster. `hint`: the
+    result of `where`."""
     topics = {topic.name: topic for topic in admin.topics(internal=True)}
     known = {name: [each.index for each in topic.partitions] for name, topic in topics.items()}
     name, partitions = _find(known, text, hint)

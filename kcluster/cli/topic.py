@@ -18,7 +18,7 @@ from kcluster.cli.options import (
     settings,
 )
 from kcluster.client.admin import Admin
-from kcluster.client_core.operations import EARLIEST, LATEST
+from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, Topic
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
@@ -352,12 +352,22 @@ def delete(
 ) -> None:
     """Delete topics and all their records.
 
+    If one of them cannot be deleted, the others still are.
+
     \b
     kcluster topic delete orders clicks
     """
     at = where(cluster, bootstrap)
     with admin_of(cluster, bootstrap) as admin:
-        for name in dict.fromkeys(names):
-            with refusing(f"topic {name} was not deleted", f"kcluster topic ls{at}", admin, name):
-                admin.delete_topics(name)
-            output.tick(f"topic {name} deleted")
+        names = list(dict.fromkeys(names))
+        what = f"topic {names[0]} was" if len(names) == 1 else "the topics were"
+        with refusing(f"{what} not deleted", f"kcluster topic ls{at}"):
+            errors = admin.do(try_delete_topics(names))
+        for name in names:
+            if name not in errors:
+                output.tick(f"topic {name} deleted")
+        if failed := [name for name in names if name in errors]:
+            name, *others = failed
+            what = f"topic {name} " + (f"and {len(others)} more were" if others else "was")
+            with refusing(f"{what} not deleted", f"kcluster topic ls{at}", admin, name):
+                raise errors[name]

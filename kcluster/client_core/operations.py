@@ -208,6 +208,12 @@ def delete_topics(*names: str) -> Operation[None]:
     """Delete topics with all their records.
 
     Raises ApiError for the first topic that could not be deleted; others may have been deleted."""
+    for name, error in (yield from try_delete_topics(names)).items():
+        refuse(error.code, error.message, name if len(names) > 1 else "")
+
+
+def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
+    """Delete topics with one request. Returns the errors of those that were not deleted."""
     response = yield from ordered(
         dt.DeleteTopicsRequest(
             topics=[dt.DeleteTopicState(name=name) for name in names],
@@ -216,8 +222,11 @@ def delete_topics(*names: str) -> Operation[None]:
         ),
         lambda response: [topic.error_code for topic in response.responses],
     )
-    for topic in response.responses:
-        refuse(topic.error_code, topic.error_message, topic.name or "" if len(names) > 1 else "")
+    return {
+        topic.name or "": ApiError(ErrorCode(topic.error_code), topic.error_message)
+        for topic in response.responses
+        if topic.error_code
+    }
 
 
 def add_partitions(name: str, count: int) -> Operation[None]:
