@@ -64,6 +64,22 @@ def address_text(host: str, port: int | str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+@functools.lru_cache(maxsize=1024)
+def java_address(text: str) -> str:
+    """An IP address as Kafka writes it (Java's `InetAddress.getHostAddress`), without its zone:
+    `0:0:0:0:0:0:0:1` for `::1`, and `127.0.0.1` for `::ffff:127.0.0.1`. Other texts stay."""
+    if ":" not in text:
+        return text
+    import ipaddress  # noqa: PLC0415 - only needed with IPv6
+
+    try:
+        address = ipaddress.IPv6Address(text.strip("[]").partition("%")[0])
+    except ValueError:
+        return text
+    groups = (f"{int(group, 16):x}" for group in address.exploded.split(":"))
+    return str(address.ipv4_mapped or ":".join(groups))
+
+
 def counted(count: int, noun: str) -> str:
     """A number with its noun, for users: "1 partition", "2,000 partitions", "3 batches"."""
     ending = "" if count == 1 else "es" if noun.endswith("ch") else "s"

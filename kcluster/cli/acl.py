@@ -159,6 +159,8 @@ def add(
         rules += acl_rules.consumer_rules(chosen) if consumer else []
     with admin_of(cluster, bootstrap) as admin:
         _create(admin, list(dict.fromkeys(rules)), where(cluster, bootstrap))
+    for warning in acl_rules.host_warnings(rules):
+        output.note(f"warning: {warning}")
 
 
 def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
@@ -297,7 +299,8 @@ def rm(
 ) -> None:
     """Remove the ACLs that the options describe, and print them.
 
-    At least one resource or user is required. What is not given may have any value.
+    At least one resource or user is required. What is not given may have any value. Unlike
+    kafka-acls --remove, this removes the ACLs of all operations and hosts unless some are named.
 
     \b
     kcluster acl rm --allow-principal User:alice --topic orders
@@ -365,7 +368,8 @@ def why(
     \b
     kcluster acl why alice write orders
     """
-    client = Client(acl_rules.principal(who).removeprefix(USER_PREFIX), host)
+    user = acl_rules.principal(who).removeprefix(USER_PREFIX)
+    client = Client(user, acl_rules.address(host, "--host") if ":" in host else host)
     wanted = acl_rules.operation_of(operation)
     kind, name = acl_rules.resource_of(resource)
     at = where(cluster, bootstrap)

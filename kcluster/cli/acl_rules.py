@@ -12,6 +12,7 @@ import msgspec
 
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.model import java_address
 from kcluster.wire.acl import (
     CLUSTER_NAME,
     EVERYTHING,
@@ -154,28 +155,42 @@ def _check_that_it_applies(chosen: Chosen) -> None:
     for name in chosen.topics:
         is_prefix = chosen.pattern == Pattern.PREFIXED
         whole = name.strip() + "x" * is_prefix
-        if whole != EVERYTHING and topic_name_problem(whole) is not None:
-            hint = f"--topic {name.strip('* ')} --resource-pattern-type prefixed"
-            raise _problem(
-                f"no topic has a name like {name!r}",
-                "a name has letters, digits, '.', '_' and '-', and '*' alone stands for all topics",
-                hint if name.strip().endswith("*") else "--topic orders --topic payments",
-            )
+        if whole == EVERYTHING or topic_name_problem(whole) is None:
+            continue
+        prefix, hint = name.strip().removesuffix("*"), "--topic orders --topic payments"
+        if not prefix:
+            hint = "--topic '*' --resource-pattern-type literal"
+        elif topic_name_problem(prefix) is None:
+            hint = f"--topic {prefix} --resource-pattern-type prefixed"
+        raise _problem(
+            f"no topic has a name {'that begins with' if is_prefix else 'like'} {name!r}",
+            "a name has letters, digits, '.', '_' and '-', and a literal '*' stands for all topics",
+            hint,
+        )
     for host in (*chosen.allowed_hosts, *chosen.denied_hosts):
-        if host.strip() != EVERYTHING and not _is_address(host.strip()):
-            raise _problem(
-                f"{host!r} is not an IP address",
-                "brokers know from which address a client connects, not the name of its host",
-                "--allow-host 127.0.0.1",
-            )
+        if host.strip() != EVERYTHING:
+            address(host, "--allow-host")
 
 
-def _is_address(text: str) -> bool:
+def address(text: str, option: str) -> str:
+    """This IP address as Python writes it. Raises UsageError if it is none."""
     try:
-        ipaddress.ip_address(text)
+        return str(ipaddress.ip_address(text.strip()))
     except ValueError:
-        return False
-    return True
+        raise _problem(
+            f"{text!r} is not an IP address",
+            "brokers know from which address a client connects, not the name of its host",
+            f"{option} 127.0.0.1",
+        ) from None
+
+
+def host_warnings(rules: Iterable[Acl]) -> list[str]:
+    """Sentences about the hosts of these ACLs that Kafka would never match."""
+    return [
+        f"in Apache Kafka, an ACL for the host {host} never applies: write {java_address(host)}"
+        for host in dict.fromkeys(rule.host for rule in rules)
+        if java_address(host) != host.partition("%")[0]
+    ]
 
 
 def filters(chosen: Chosen) -> list[AclFilter]:

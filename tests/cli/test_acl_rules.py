@@ -13,6 +13,7 @@ from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
 from kcluster.limits import LIMITS
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
+from tests.core.metadata import test_acls
 
 ALICE = "User:alice"
 
@@ -103,3 +104,22 @@ def test_a_cluster_with_the_most_acls_suggests_to_remove_some(user: str, command
     with pytest.raises(UsageError) as refused:
         acl._create(admin, [rule], "")
     assert refused.value.hint.startswith(f"kcluster {command}")
+
+
+@pytest.mark.parametrize(("host", "matches"), [row[1:3] for row in test_acls.HOSTS])
+def test_hosts_that_kafka_never_matches_get_a_warning(host: str, matches: bool) -> None:
+    assert bool(acl_rules.host_warnings([test_acls.acl(host=host)])) != matches
+
+
+@pytest.mark.parametrize(
+    ("topic", "hint"),
+    [
+        ("*", "--topic '*' --resource-pattern-type literal"),
+        ("ord*", "--topic ord --resource-pattern-type prefixed"),
+        ("a b*", "--topic orders --topic payments"),
+    ],
+)
+def test_the_advice_for_a_prefix_with_a_star_can_be_typed(topic: str, hint: str) -> None:
+    with pytest.raises(UsageError) as refused:
+        acl_rules.rules(Chosen(topics=[topic], allowed=["u"], pattern=Pattern.PREFIXED))
+    assert refused.value.hint == hint

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from kcluster.core.broker.connection import Connection, Gate, OpenRequest
 from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
+from kcluster.model import java_address
 from kcluster.wire import bus, monitoring
 from kcluster.wire.apis import APIS
 from kcluster.wire.frame import RequestHeader, response_frame
@@ -114,7 +115,7 @@ class Call:
     @property
     def client_host(self) -> str:
         """The client's address in Java's notation. Clients on the bus run on this machine."""
-        return f"/{self.connection.origin.client or '127.0.0.1'}"
+        return f"/{java_address(self.connection.origin.client or '127.0.0.1')}"
 
     def answer(self, turn: Turn, response: Message) -> None:
         """Answer with this message, in the version of the request. If the client has exceeded its

@@ -19,6 +19,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.model import java_address
 from kcluster.wire.acl import (
     EVERYBODY,
     EVERYTHING,
@@ -51,13 +52,15 @@ class Client(msgspec.Struct, frozen=True):
 
     user: str
     host: str
-    """Its address."""
+    """Its address, as Python writes it."""
 
     def is_meant(self, acl: Acl) -> bool:
-        return acl.principal in (EVERYBODY, USER_PREFIX + self.user) and acl.host in (
-            EVERYTHING,
-            self.host,
-        )
+        """Kafka compares hosts as texts, with Java's notation of the address. Here Python's
+        notation counts, too, and a deny counts in every notation."""
+        if acl.principal not in (EVERYBODY, USER_PREFIX + self.user):
+            return False
+        host = java_address(acl.host) if acl.permission == Permission.DENY else acl.host
+        return host in (EVERYTHING, self.host, java_address(self.host))
 
 
 class Verdict(msgspec.Struct, frozen=True):

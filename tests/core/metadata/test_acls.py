@@ -181,3 +181,26 @@ def test_a_filter_matches_by_pattern() -> None:
         Pattern.LITERAL: [exact],
         Pattern.PREFIXED: [],
     }
+
+
+HOSTS = [
+    # The client's address, the host of the ACL, whether Kafka matches it, whether an allow does.
+    ("::1", "0:0:0:0:0:0:0:1", True, True),
+    ("::1", "::1", False, True),
+    ("::1", "0000:0000:0000:0000:0000:0000:0000:0001", False, False),
+    ("::1", "[::1]", False, False),
+    ("2001:db8::a", "2001:db8:0:0:0:0:0:a", True, True),
+    ("2001:db8::a", "2001:DB8:0:0:0:0:0:A", False, False),
+    ("::ffff:127.0.0.1", "127.0.0.1", True, True),
+    ("127.0.0.1", "::ffff:127.0.0.1", False, False),
+]
+
+
+@pytest.mark.parametrize(("address", "host", "is_allowed"), [(*row[:2], row[3]) for row in HOSTS])
+def test_a_deny_applies_in_every_notation_of_an_address(
+    address: str, host: str, is_allowed: bool
+) -> None:
+    client = Client("alice", address)
+    assert client.is_meant(acl(host=host)) == is_allowed
+    assert client.is_meant(acl(host=host, denies=True))
+    assert not Client("alice", "::2").is_meant(acl(host=host, denies=True))
