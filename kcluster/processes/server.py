@@ -26,10 +26,10 @@ from kcluster.core import traces
 from kcluster.core.traces import Trace
 from kcluster.core.turn import Core, Event, Received, Send, Turn
 from kcluster.errors import KclusterError, UsageError
-from kcluster.model import SUPERVISOR
+from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.inherited import reset_signals
 from kcluster.processes.server_process import EXIT_REFUSED
-from kcluster.processes.small_files import write_lock
+from kcluster.processes.small_files import make_private, write_lock
 from kcluster.wire.bus import Bound, Failed, ProcessState, Recovering, Stop, Traced
 from kcluster.wire.faults import FaultsSet, SetFaults
 from kcluster.wire.security import Security
@@ -108,7 +108,7 @@ class ServerRuntime:
 
     def __init__(self, arguments: ServerArguments) -> None:
         self.arguments = arguments
-        lock = platform.lock_directory(_made(arguments.data_dir))
+        lock = platform.lock_directory(_made(arguments))
         if lock is None:
             raise UsageError(f"{arguments.data_dir} is in use by another process")
         self._locks = lock, write_lock(Path(arguments.data_dir, "lock"))
@@ -265,6 +265,10 @@ def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
     return RealDisk
 
 
-def _made(directory: str) -> str:
-    Path(directory).mkdir(parents=True, exist_ok=True)
-    return directory
+def _made(arguments: ServerArguments) -> str:
+    """The data directory of this process, which is created if it is missing."""
+    directory = Path(arguments.data_dir)
+    directory.mkdir(parents=True, exist_ok=True)
+    if arguments.id == COORDINATOR:
+        make_private(directory)
+    return arguments.data_dir

@@ -60,3 +60,10 @@ def open_log(path: Path) -> int:
         if path.stat().st_size > LOG_BYTES_MAX:
             path.replace(path.with_suffix(".log.1"))
     return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
+
+
+def make_private(directory: Path) -> None:
+    """Let only its owner enter a directory of the coordinator, whose metadata log has the keys of
+    SCRAM users. A file system without modes does not keep the cluster from starting."""
+    with contextlib.suppress(OSError):
+        directory.chmod(0o700)

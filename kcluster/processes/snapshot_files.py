@@ -40,7 +40,7 @@ from kcluster.core.metadata.restored import restored_files
 from kcluster.errors import EXIT_UNKNOWN, CorruptLogError, UsageError
 from kcluster.files.checked_replica import ReadOnlyFiles
 from kcluster.model import TopicPartition
-from kcluster.processes.small_files import replace_file
+from kcluster.processes.small_files import make_private, replace_file
 from kcluster.processes.survival import BOOT_ID_FILE
 from kcluster.supervisor_client.find import BrokerEntry, security_dir
 from kcluster.world.faulty_disk import FAILPOINTS_FILE
@@ -168,6 +168,8 @@ def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
     """Copy the data directory of a process. Returns the base offset of the last segment of each
     partition."""
     target.mkdir(parents=True)
+    if target.name == COORDINATOR_NAME:
+        make_private(target)
     ends: dict[TopicPartition, int] = {}
     with os.scandir(source) as entries:
         for entry in entries:
@@ -284,13 +286,15 @@ def _finish(cluster: Path) -> None:
 
 
 def tidy(cluster: Path) -> None:
-    """Finish a restore that was interrupted, and delete what other interrupted work has left. Call
-    this before the cluster starts."""
+    """Finish a restore that was interrupted, and delete what other interrupted work has left. Also
+    make snapshots of older versions private. Call this before the cluster starts."""
     if (cluster / SNAPSHOTS).is_dir():
         _finish(cluster)
         for name in (_NEW, _NEXT):
             _delete(cluster / SNAPSHOTS / name)
         delete_old(cluster)
+        for directory in (cluster / SNAPSHOTS).glob(f"*/{COORDINATOR_NAME}"):
+            make_private(directory)
 
 
 def delete_old(cluster: Path) -> None:

@@ -33,6 +33,7 @@ def test_a_directory_of_format_1_opens_and_every_replica_frees_its_disk(
     often = {"log.retention.check.interval.ms": "200", "log.segment.delete.delay.ms": "0"}
     cluster = own_cluster(NAME, is_ephemeral=False, options=often)
     cluster.wait_healthy()
+    assert (cluster.directory / "coordinator").stat().st_mode & 0o777 == 0o700
     assert len(killing.read_all(cluster.bootstrap, "plain")) == 3000
     assert all(record_bytes(cluster))
     alter(AdminClient({"bootstrap.servers": cluster.bootstrap}), "plain", retention_ms="1")

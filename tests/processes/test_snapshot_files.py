@@ -166,6 +166,20 @@ def test_users_get_back_the_passwords_that_the_restored_metadata_knows(cluster: 
         assert modes == [0o700, 0o600]
 
 
+def test_only_the_owner_can_read_copies_of_the_metadata_log(cluster: Path) -> None:
+    def modes(directory: Path) -> list[int]:
+        return [(directory / name).stat().st_mode & 0o777 for name in ("coordinator", "broker-1")]
+
+    private = [0o700, modes(cluster)[1]]
+    snapshot = save(cluster)
+    assert modes(cluster / "snapshots/before") == private
+    restore(cluster, snapshot)
+    assert modes(cluster) == private
+    (cluster / "snapshots/before/coordinator").chmod(0o755)
+    files.tidy(cluster)
+    assert modes(cluster / "snapshots/before") == private
+
+
 def test_a_snapshot_is_restored_several_times(cluster: Path) -> None:
     snapshot = save(cluster)
     for _ in range(2):
