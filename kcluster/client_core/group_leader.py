@@ -10,6 +10,7 @@ for the same Metadata, so that it notices later changes, and assigns nothing.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
 
 from kcluster.client_core.assignors import ASSIGNORS
@@ -21,6 +22,7 @@ from kcluster.wire.consumer_protocol import (
     Subscription,
     decode_subscription,
     encode_assignment,
+    subscribed_topics,
 )
 from kcluster.wire.messages.join_group import JoinGroupResponse, JoinGroupResponseMember
 from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment
@@ -110,10 +112,11 @@ class GroupLeader:
 
 
 def _subscription(member: JoinGroupResponseMember) -> Subscription:
-    try:
+    with contextlib.suppress(RemoteProtocolError):
         return decode_subscription(member.metadata)
-    except RemoteProtocolError:
-        return Subscription([], [])  # This member gets no partitions; the others still do.
+    with contextlib.suppress(RemoteProtocolError):
+        return Subscription(subscribed_topics(member.metadata), [])
+    return Subscription([], [])  # This member gets no partitions; the others still do.
 
 
 def _order(member: JoinGroupResponseMember) -> tuple[bool, str]:

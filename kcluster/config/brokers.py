@@ -33,7 +33,7 @@ itself counts, then the first of these (as in `KafkaConfig.getLogRetentionTimeMi
 _TOPIC_DEFAULTS: Final = tuple(
     Definition(of_topic.synonym, of_topic.kind,
          None if of_topic.synonym in SYNONYMS else of_topic.default,
-         f"The default of {of_topic.name} for all topics. {of_topic.doc}",
+         f"{of_topic.doc} This is the default of {of_topic.name} for all topics.",
          None if of_topic.name == "retention.ms" else of_topic.low,  # negative: no limit
          of_topic.high, of_topic.choices, of_topic.besides, is_dynamic=True,
          no_effect=of_topic.no_effect)

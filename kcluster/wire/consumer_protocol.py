@@ -97,6 +97,14 @@ def decode_subscription(data: bytes) -> Subscription:
     return Subscription(message.topics, owned, message.generation_id, message.user_data)
 
 
+def subscribed_topics(data: bytes) -> list[str]:
+    """The topics of a subscription. Raises RemoteProtocolError.
+
+    Some clients name a version whose fields they do not write. So every version is read as version
+    0, as by Kafka's coordinator (`ClassicGroup.computeSubscribedTopics`)."""
+    return _decode(ConsumerProtocolSubscription, _PREFIX.pack(0) + data[_PREFIX.size :]).topics
+
+
 def encode_assignment(partitions: Iterable[model.TopicPartition]) -> bytes:
     message = ConsumerProtocolAssignment(
         assigned_partitions=[

@@ -38,7 +38,8 @@ def entry(entity: Any, *ops: tuple[str, float | None]) -> m.EntryData:
 def alter(p: Playbook, *entries: m.EntryData, validate_only: bool = False) -> list[int]:
     request = m.AlterClientQuotasRequest(entries=list(entries), validate_only=validate_only)
     results = forward(p, request, 1).entries
-    assert [result.entity for result in results] == [each.entity for each in entries]
+    for result, asked in zip(results, entries, strict=True):
+        assert sorted(map(repr, result.entity)) == sorted(map(repr, asked.entity))
     return [result.error_code for result in results]
 
 
@@ -157,3 +158,9 @@ def test_an_invalid_quota_is_refused_with_kafkas_message(
     request = m.AlterClientQuotasRequest(entries=[entry(entity, (key, value))])
     [result] = forward(p, request, 1).entries
     assert (result.error_code, result.error_message) == (ErrorCode.INVALID_REQUEST, text)
+
+
+def test_the_answer_names_the_client_id_before_the_user(p: Playbook) -> None:
+    asked = entry((("user", "alice"), ("client-id", "app")), ("producer_byte_rate", 5))
+    [result] = forward(p, m.AlterClientQuotasRequest(entries=[asked]), 1).entries
+    assert [part.entity_type for part in result.entity] == ["client-id", "user"]

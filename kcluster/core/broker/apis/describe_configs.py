@@ -266,8 +266,10 @@ def _described(request: DescribeConfigsRequest, entry: Described) -> DescribeCon
 
 
 def _documentation(definition: Definition) -> str:
+    """What a setting means, or else its name, and then what kcluster does not do with it."""
+    subject = definition.doc or f"{definition.name} is a setting of Apache Kafka."
     if definition.no_effect:
-        return f"{definition.doc} Without effect: {definition.no_effect}".strip()
+        return f"{subject} Without effect: {definition.no_effect}"
     if definition.refused:
-        return f"{definition.doc} Cannot be changed: {definition.refused}".strip()
+        return f"{subject} Cannot be changed: {definition.refused}"
     return definition.doc

@@ -35,7 +35,9 @@ def decide(
     times = Counter(_sorted(entry.entity) for entry in request.entries)
     results = []
     for entry in request.entries:
-        result = EntryData(entity=entry.entity, error_message=None)
+        # Kafka answers with `client-id` before `user`, whatever the order of the request is.
+        parts = sorted(entry.entity, key=lambda part: part.entity_type)
+        result = EntryData(entity=parts, error_message=None)
         try:
             if times[_sorted(entry.entity)] > 1:
                 raise _invalid("The request names an entity twice.")

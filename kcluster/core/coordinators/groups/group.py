@@ -44,7 +44,7 @@ from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
 from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, decode_subscription
+from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, subscribed_topics
 from kcluster.wire.messages.join_group import JoinGroupResponse
 from kcluster.wire.messages.sync_group import SyncGroupResponse
 
@@ -423,7 +423,7 @@ class Group:
         topics: set[str] = set()
         for member in self.members.values():
             try:
-                topics.update(decode_subscription(member.metadata(self.protocol)).topics)
+                topics.update(subscribed_topics(member.metadata(self.protocol)))
             except RemoteProtocolError:
                 return None
         return topics

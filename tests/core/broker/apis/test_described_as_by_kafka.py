@@ -89,4 +89,6 @@ def test_every_setting_is_described_as_by_kafka(resource: str) -> None:
     assert (result.error_code, result.error_message) == (0, None)
     assert [line(config) for config in result.configs] == expected(resource)
     assert all(config.config_source == 5 for config in result.configs)
-    assert all(config.documentation for config in result.configs)
+    for config in result.configs:
+        assert config.documentation
+        assert not config.documentation.startswith(("Without", "Cannot", "The default of"))

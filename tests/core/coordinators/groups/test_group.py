@@ -329,6 +329,16 @@ def test_what_members_subscribe_to_is_unknown_when_they_speak_another_protocol()
     assert group.group.subscribed_topics() == {"orders", "payments"}
 
 
+@pytest.mark.parametrize("version", [b"\0\1", b"\0\3", b"\0\x63", b"\xff\xff"])
+def test_the_topics_of_a_subscription_count_that_lacks_the_fields_of_its_version(
+    version: bytes,
+) -> None:
+    group = Story()
+    metadata = version + b"\0\0\0\1\0\6orders" + b"\xff" * 4
+    group >> Join("a", metadata=metadata) << Joined("a", 1, leads="a")
+    assert group.group.subscribed_topics() == {"orders"}
+
+
 def test_nothing_is_answered_before_it_is_committed() -> None:
     group = Story(replicates=False)
     group >> Join("a") << Joined("a", 1, leads="a")
