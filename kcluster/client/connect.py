@@ -8,6 +8,7 @@ reach(cluster="dev")          a kcluster cluster that this user started
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -173,11 +174,14 @@ def refused(transport: TcpTransport) -> UsageError:
 
 
 def parse_bootstrap(text: str) -> list[tuple[str, int]]:
-    """Split `host:port,host:port`. Raises UsageError for anything else."""
+    """Split `host:port,host:port`. Raises UsageError for anything else.
+
+    An address may begin with the name of a listener, as in `PLAINTEXT://host:port`. The name has no
+    effect, as in org.apache.kafka.common.utils.Utils.getHost."""
     addresses = []
     for item in text.split(","):
-        host, colon, port = item.strip().rpartition(":")
-        if not colon or not host or not port.isdecimal() or not 0 < int(port) < 65536:
+        host, _, port = re.sub(r"^[\w%.-]*://", "", item.strip()).rpartition(":")
+        if not host or "/" in host or not port.isdecimal() or not 0 < int(port) < 65536:
             raise UsageError(
                 f"{item.strip()!r} is not an address",
                 "a bootstrap address is host:port, several are separated by commas",

@@ -30,6 +30,7 @@ from kcluster.cluster.reset import topic_exists
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
+from kcluster.model import address_text
 from kcluster.pytest_plugin.login import security_of, settings_of
 from kcluster.supervisor_client.client_settings import ClientSettings
 
@@ -75,8 +76,10 @@ class ExistingKafka(Cluster):
                 "pytest --kcluster-bootstrap HOST:PORT",
             )
         self._login: Final = login
-        self.name = self.bootstrap = bootstrap
-        self.host, self.port = parse_bootstrap(bootstrap)[0]
+        addresses = parse_bootstrap(bootstrap)
+        # Not all client libraries take an address that begins with a protocol.
+        self.name = self.bootstrap = ",".join(address_text(*each) for each in addresses)
+        self.host, self.port = addresses[0]
         self._is_open = True
         self._local = threading.local()
         self._connected = []

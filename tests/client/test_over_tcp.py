@@ -17,6 +17,7 @@ from kcluster.client.over_tcp import TcpTransport
 from kcluster.client_core import explanation
 from kcluster.client_core.exchange import Patience
 from kcluster.errors import UsageError
+from kcluster.pytest_plugin.existing import ExistingKafka
 from kcluster.wire.frame import response_frame
 from kcluster.wire.message import Message, encode_parts
 from kcluster.wire.messages.api_versions import ApiVersion, ApiVersionsResponse
@@ -217,3 +218,9 @@ def test_a_connection_counts_that_was_accepted_while_the_thread_could_not_run() 
         transport = TcpTransport([server.getsockname()])
         assert transport.reach(timeout_s=0)
         transport.close()
+
+
+def test_an_address_may_begin_with_a_protocol() -> None:
+    text = "PLAINTEXT://here:1, SASL_SSL://[::1]:2"
+    assert parse_bootstrap(text) == [("here", 1), ("::1", 2)]
+    assert ExistingKafka(text).bootstrap == "here:1,[::1]:2"
