@@ -96,6 +96,7 @@ def target(cluster: str, bootstrap: str | None) -> Target:
 
 
 def _from_file(cluster: str, bootstrap: str | None) -> Target:
+    from kcluster.cli import waiting
     from kcluster.client import properties
     from kcluster.client.connect import Target
 
@@ -108,7 +109,8 @@ def _from_file(cluster: str, bootstrap: str | None) -> Target:
             EXIT_USAGE,
         )
     file = _given["client_config"]
-    address, security = properties.read(Path(file))
+    with waiting.shown():
+        address, security = properties.read(Path(file))
     if bootstrap is None and command_hints.target()[:1] != ("-c",):
         bootstrap = address or _local(cluster, file)
     if bootstrap is None:

@@ -25,6 +25,7 @@ AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines
     security                                  how a client encrypts its connections, and who it is;
                                               `secure_tcp` and `access` apply it to connections
     properties, jaas, key_stores              read it from the files of Java's clients
+    trust_marks                               which PKCS12 files Java takes as trust stores
     local_user                                finds it for a user of a local cluster
     wakeup                                    ends the wait for sockets from another thread
     positions, trimming                       positions as users type them, and deleting old records

@@ -16,6 +16,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
+from kcluster.client import key_stores
 from kcluster.client.security import PEM, ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
@@ -136,6 +137,9 @@ class Access:
         mechanism, token = self._mechanism or WITH_PASSWORD[0], ""
         if mechanism == OAUTHBEARER:
             token = _text(given.token_file, "the token").strip()
+            if not token.isascii():
+                what = f"cannot read the token in {given.token_file}"
+                raise UsageError(what, "it is not text in ASCII", "", 2)
         credentials = Credentials(
             mechanism, given.user, given.password, token, given.token_extensions
         )
@@ -194,14 +198,18 @@ _NO_TLS: Final = (
 def _context(security: ClientSecurity) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    if security.tls_version:
+        version = ssl.TLSVersion[security.tls_version.replace(".", "_")]
+        context.minimum_version = context.maximum_version = version
     context.check_hostname = security.checks_host
     # As in Java, each certificate in the trust store is trusted, whether it is a root or not, and
     # those of old authorities may lack extensions.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if security.ca:
+        trusted = key_stores.pem(_text(security.ca, "the CA certificates"))
         try:
-            context.load_verify_locations(cadata=_text(security.ca, "the CA certificates"))
+            context.load_verify_locations(cadata=trusted)
         except (ssl.SSLError, ValueError) as error:
             raise _unusable(security.ca, "CA certificates", error) from None
     else:
@@ -216,12 +224,12 @@ def _load_key(context: ssl.SSLContext, security: ClientSecurity) -> None:
     # Without a password, OpenSSL would ask for it in the terminal.
     password = security.key_password or _no_password
     try:
-        if PEM not in given:
+        if PEM not in given and Path(given).expanduser().read_bytes().isascii():
             context.load_cert_chain(Path(given).expanduser(), password=password)
             return
         # Python loads keys from files only. Only the owner can read this one.
         with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
-            file.write(given)
+            file.write(key_stores.pem(_text(given, "the client certificate")))
             file.flush()
             context.load_cert_chain(file.name, password=password)
     except (OSError, ValueError) as error:
@@ -237,9 +245,9 @@ def _text(given: str, what: str) -> str:
     if PEM in given:
         return given
     try:
-        return Path(given).expanduser().read_text("utf-8-sig")
+        return key_stores.text(Path(given).expanduser().read_bytes())
     except (OSError, ValueError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not PEM"
+        why = error.strerror if isinstance(error, OSError) else ""
         raise UsageError(f"cannot read {what} in {given}", why or str(error), "", 2) from None
 
 

@@ -8,15 +8,20 @@ Source: org.apache.kafka.common.security.JaasConfig, which reads it with java.io
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
 FLAGS: Final = ("required", "requisite", "sufficient", "optional")
 
-WITH_PASSWORD: Final = (".ScramLoginModule", ".PlainLoginModule")
-"""The ends of the names of modules with a user and a password. Java takes each for both kinds of
-mechanisms."""
+WITH_PASSWORD: Final = {
+    "ScramLoginModule": "org.apache.kafka.common.security.scram.ScramLoginModule",
+    "PlainLoginModule": "org.apache.kafka.common.security.plain.PlainLoginModule",
+}
+"""The modules with a user and a password, and their full names in Kafka."""
 
+_WORD: Final = re.compile(r"[A-Za-z_$\xa0-\U0010ffff][0-9A-Za-z_$.\xa0-\U0010ffff-]*")
+"""What Java takes without quotes."""
 _TOKEN: Final = re.compile(
     r"""\s+ | /\*.*?\*/ | /[^\n]*                     # between tokens; each / begins a comment
     | "(?P<double>(?:\\.|[^"\\\n])*)" | '(?P<single>(?:\\.|[^'\\\n])*)'
@@ -37,12 +42,13 @@ class Login:
 
     @property
     def has_password(self) -> bool:
-        return self.module.endswith(WITH_PASSWORD)
+        return self.module.rpartition(".")[2] in WITH_PASSWORD
 
 
-def parse(text: str) -> Login:
-    """Raises ValueError, whose message contains no value."""
-    tokens = _tokens(text)
+def parse(text: str, warn: Callable[[str], None]) -> Login:
+    """Raises ValueError. Calls `warn` with each reason for which only Java would refuse the text.
+    No message contains a value."""
+    tokens = _tokens(text, warn)
     if not tokens:
         raise ValueError("it is missing or empty")
     if tokens[-1] != (";", True):
@@ -58,10 +64,14 @@ def parse(text: str) -> Login:
         if len(group) < 3 or group[1] != ("=", True) or group[0][1] or group[2][1]:
             raise ValueError('its options are not all written as name="value"')
         options[group[0][0]] = group[2][0]
-    return Login(tokens[0][0], options)
+    module = tokens[0][0]
+    # Some products put a package of their own in front of Kafka's.
+    if not module.endswith(full := WITH_PASSWORD.get(module.rpartition(".")[2], "")):
+        warn(f"the login module in sasl.jaas.config has to be called {full}")
+    return Login(module, options)
 
 
-def _tokens(text: str) -> list[tuple[str, bool]]:
+def _tokens(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
     """Words and values, and whether each is one of the marks ; and =."""
     found, position = [], 0
     while position < len(text):
@@ -70,6 +80,13 @@ def _tokens(text: str) -> list[tuple[str, bool]]:
             raise ValueError("a quote is not closed")
         position = token.end()
         kind = token.lastgroup
+        if token[0].isspace() and not token[0].isascii():
+            warn("sasl.jaas.config has a space that is not ASCII, such as a no-break space")
+        if kind == "word" and not _WORD.fullmatch(token[0]):
+            warn(
+                "a value in sasl.jaas.config needs quotes, because it begins with a digit or has"
+                " punctuation"
+            )
         if kind is not None:
             value = token[kind]
             if kind in ("double", "single"):

@@ -3,8 +3,8 @@ Kafka's own tools take with `--command-config`.
 
     file --parse--> names and values --security--> ClientSecurity
 
-A setting of security that cannot be followed is an error, which names it. Messages never contain a
-value that may be a password.
+A setting of security that cannot be followed is an error, which names it. What only Java would
+refuse is followed, with a warning. Messages never contain a value that may be a password.
 
 Sources: java.util.Properties; org.apache.kafka.clients.CommonClientConfigs, SslConfigs and
 SaslConfigs of Apache Kafka 4.3.
@@ -16,14 +16,15 @@ import codecs
 import logging
 import re
 from collections.abc import Callable, Mapping
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, NoReturn
 from urllib.parse import unquote, urlsplit
 
 from kcluster.client import jaas, key_stores
 from kcluster.client.driver import LOGGER
-from kcluster.client.security import ClientSecurity
-from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER
+from kcluster.client.security import PEM, TLS_VERSIONS, ClientSecurity
+from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
 from kcluster.errors import EXIT_USAGE, UsageError
 
 FILE_BYTES_MAX: Final = 1 << 20
@@ -32,33 +33,40 @@ PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 BOOTSTRAP: Final = "bootstrap.servers"
 
-SECURITY: Final = ("security.", "ssl.", "sasl.", "config.providers")
-"""How the names begin of settings that cannot be left out without harm."""
-
 FOLLOWED: Final = frozenset({
     "security.protocol", "sasl.mechanism", "sasl.jaas.config",
     "sasl.oauthbearer.token.endpoint.url", "ssl.truststore.location", "ssl.truststore.type",
     "ssl.truststore.password", "ssl.truststore.certificates", "ssl.keystore.location",
     "ssl.keystore.type", "ssl.keystore.password", "ssl.keystore.certificate.chain",
     "ssl.keystore.key", "ssl.key.password", "ssl.endpoint.identification.algorithm",
+    "ssl.protocol", "ssl.enabled.protocols",
 })  # fmt: skip
 
 HARMLESS: Final = re.compile(
     r"sasl\.(kerberos\.|login\.(refresh|retry|connect|read)\.|oauthbearer\.(clock|expected|jwks"
-    r"|scope\.claim|sub\.claim)).*"
+    r"|scope\.claim|sub\.claim)).*|ssl\.secure\.random\.implementation"
 )
-"""These only matter for Kerberos, in brokers, or when Java renews a token."""
+"""These only matter for Kerberos, in brokers, or inside Java."""
 
 ACCEPTED: Final = {
-    "ssl.protocol": "TLS|TLSv1.2|TLSv1.3",
-    "ssl.enabled.protocols": r"TLSv1\.2\s*,\s*TLSv1\.3|TLSv1\.3\s*,\s*TLSv1\.2",
-    "ssl.keymanager.algorithm": "SunX509|PKIX",
-    "ssl.trustmanager.algorithm": "PKIX|SunX509",
+    "config.providers": "",
+    "security.providers": "",
+    "ssl.cipher.suites": "",
+    "ssl.engine.factory.class": r".*\.DefaultSslEngineFactory",
+    "ssl.provider": "SunJSSE",
+    "ssl.keymanager.algorithm": "(New)?SunX509|PKIX",
+    "ssl.trustmanager.algorithm": r"(Sun)?PKIX|(Sun)?X\.?509",
+    "sasl.client.callback.handler.class": r".*\.(OAuthBearer)?SaslClientCallbackHandler",
+    "sasl.login.class": r".*\.(Default|OAuthBearerRefreshing)Login",
     "sasl.login.callback.handler.class": r".*\.OAuthBearerLoginCallbackHandler",
     "sasl.oauthbearer.jwt.retriever.class": r".*\.(Default|File)JwtRetriever",
     "sasl.oauthbearer.jwt.validator.class": r".*\.(Default|Client)JwtValidator",
 }
-"""Values of further settings that agree with what this client does."""
+"""The further settings that change how Java's client connects, and those of their values that agree
+with what this client does. Like Java, this client passes over all other names."""
+
+OLD_TLS: Final = ("SSLv3", "TLSv1", "TLSv1.1")
+"""Java knows these versions, but speaks none of them."""
 
 LIBRDKAFKA: Final = {
     "ssl.ca.location": "ssl.truststore.location",
@@ -96,12 +104,14 @@ def settings(path: Path) -> dict[str, str]:
 
 # --- the format of java.util.Properties ---------------------------------------------------------
 
-_COMMENT: Final = re.compile(r"[ \t\f]*[#!][^\r\n]*")
+_COMMENT: Final = re.compile(r"(?:[ \t\f]*\\(?:\r\n?|\n))*[ \t\f]*[#!][^\r\n]*")
 """A backslash at the end of a comment does not continue it."""
-_LINE: Final = re.compile(r"[ \t\f]*((?:\\(?:\r\n|.|\Z)|[^\\\r\n])*)(?:\r\n|\r|\n|\Z)", re.DOTALL)
-"""A line with those that continue it: a backslash before the line end leaves that out."""
-_PAIR: Final = re.compile(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*(?:[=:][ \t\f]*)?(.*)", re.DOTALL)
-_ESCAPE: Final = re.compile(r"\\(?:(?:\r\n|\r|\n)[ \t\f]*|u([0-9a-fA-F]{4})|(.)|\Z)", re.DOTALL)
+_LINE: Final = re.compile(r"((?:\\(?:\r\n|.|\Z)|[^\\\r\n])*)(?:\r\n|\r|\n|\Z)", re.DOTALL)
+"""A line with those that continue it."""
+_CONTINUATION: Final = re.compile(r"\\(?:\r\n?|\n|\Z)[ \t\f]*|(\\.)")
+"""A backslash before a line end, or in the group another escape."""
+_PAIR: Final = re.compile(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*(?:[=:][ \t\f]*)?(.*)")
+_ESCAPE: Final = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))")
 _LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
@@ -109,50 +119,72 @@ def parse(content: bytes, place: str) -> dict[str, str]:
     """Names and values, of which the last one counts. Raises UsageError, which names the line, for
     characters that cannot be read for certain."""
     text, found, position = _decoded(content, place), {}, 0
+    is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
+
+    def here() -> str:
+        return f"{place}, line {text.count(chr(10), 0, start) + 1}"
+
     while position < len(text):
         if comment := _COMMENT.match(text, position):
             position = comment.end()
         line = _LINE.match(text, position)
         assert line is not None
-        if line[1]:
-            pair = _PAIR.fullmatch(line[1])
-            assert pair is not None
-            name, value = _ESCAPE.sub(_unescaped, pair[1]), _ESCAPE.sub(_unescaped, pair[2])
-            if any("\x80" <= letter <= "\x9f" for letter in name + value):
-                shown = name if name and name.isprintable() else "a setting"
-                raise UsageError(
-                    f"{place}, line {text.count(chr(10), 0, line.start()) + 1}: the value of"
-                    f" {shown} has a character of an unknown encoding",
-                    "Kafka reads these files as ISO 8859-1",
-                    r"write the character as an escape, such as \u20ac for the euro sign",
-                    EXIT_USAGE,
-                )
-            found[name] = value
-        position = max(line.end(), position + 1)
+        start, position = line.start(), max(line.end(), position + 1)
+        joined = _CONTINUATION.sub(r"\1", line[1]).lstrip(" \t\f")
+        if not joined:
+            continue
+        pair = _PAIR.fullmatch(joined)
+        assert pair is not None
+        name, value = _unescaped(pair[1]), _unescaped(pair[2])
+        if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
+            shown = name if name and name.isprintable() else "a setting"
+            raise UsageError(
+                f"{here()}: the value of {shown} has a character of an unknown encoding",
+                "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
+                r"write the character as an escape, such as \u20ac for the euro sign",
+                EXIT_USAGE,
+            )
+        if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
+            _warn(here(), r"\u begins no Unicode escape; write a backslash as \\")
+        if not start and content.startswith(codecs.BOM_UTF8):
+            _warn(here(), "a byte order mark counts as a part of the first name")
+        if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
+            _warn(here(), r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü")
+        found[name] = value
     return found
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    if found[1] is not None:
-        return chr(int(found[1], 16))
-    return _LETTERS.get(found[2], found[2]) if found[2] is not None else ""
+def _unescaped(text: str) -> str:
+    """Java writes a character beyond U+FFFF, such as an emoji, as two escapes."""
+    units = _ESCAPE.sub(
+        lambda found: chr(int(found[1], 16)) if found[1] else _LETTERS.get(found[2], found[2]), text
+    )
+    return units.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
 
 
 def _decoded(content: bytes, place: str) -> str:
     """Editors save these files in UTF-8, and Java in ISO 8859-1. With letters beyond ASCII, a file
     is hardly ever valid in both."""
-    marks = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
     try:
-        if content.startswith(marks):
+        if content.startswith(key_stores.UTF_16):
+            _warn(place, "it is saved as UTF-16")
             return content.decode("utf-16")
         return content.decode("utf-8-sig")
     except UnicodeDecodeError:
-        if content.startswith((*marks, codecs.BOM_UTF8)):
+        if content.startswith((*key_stores.UTF_16, codecs.BOM_UTF8)):
             raise UsageError(f"{place} is damaged", "it is not valid Unicode") from None
         return content.decode("latin-1")
 
 
+def _warn(place: str, why: str) -> None:
+    logging.getLogger(LOGGER).warning("%s: Java would refuse or misread this file: %s", place, why)
+
+
 # --- Kafka's settings -----------------------------------------------------------------------------
+
+
+_BLANKS: Final = "".join(map(chr, range(33)))
+"""Kafka removes these around each value, also around a password."""
 
 
 def security(given: Mapping[str, str], place: str) -> ClientSecurity:
@@ -161,15 +193,17 @@ def security(given: Mapping[str, str], place: str) -> ClientSecurity:
     def refuse(name: str, why: str, hint: str = "") -> NoReturn:
         raise UsageError(f"{place}: {name} cannot be followed", why, hint, EXIT_USAGE)
 
-    _check(given, refuse)
-    protocol = given.get("security.protocol", PROTOCOLS[0]).strip().upper()
+    warn = cache(partial(_warn, place))  # It gives each reason once.
+    given = {name: value.strip(_BLANKS) for name, value in given.items()}
+    protocol = given.get("security.protocol", PROTOCOLS[0]).upper()
     if protocol not in PROTOCOLS:
         refuse("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
+    _check(given, protocol, refuse)
     found = ClientSecurity()
     if protocol.endswith("SSL"):
-        found = _tls(given, refuse)
+        found = _tls(given, refuse, warn)
     if protocol.startswith("SASL"):
-        found = _signed_in(found, given, refuse)
+        found = _signed_in(found, given, refuse, warn)
     return found
 
 
@@ -177,52 +211,71 @@ Refuse = Callable[..., NoReturn]
 """Called with the name of a setting, why it cannot be followed, and what to do."""
 
 
-def _check(given: Mapping[str, str], refuse: Refuse) -> None:
-    """Refuse settings of security that are not known, and log which others have no effect."""
+def _check(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
+    """Refuse settings of security that cannot be followed, and log which others have no effect."""
+    unused = tuple(f"{layer.lower()}." for layer in ("SSL", "SASL") if layer not in protocol)
     others = []
     for name, value in given.items():
-        if name in FOLLOWED or HARMLESS.fullmatch(name) or not value.strip():
+        if name in FOLLOWED or name == BOOTSTRAP or HARMLESS.fullmatch(name) or not value:
             continue
-        if name in ACCEPTED:
-            if not re.fullmatch(ACCEPTED[name], value.strip(), re.IGNORECASE):
+        if name in ACCEPTED and not name.startswith(unused):
+            if not re.fullmatch(ACCEPTED[name], value, re.IGNORECASE):
                 refuse(name, "this client does not have what it asks for")
-        elif name in LIBRDKAFKA:
+        elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in given:
             why = f"librdkafka has it; this file is read as one for Java, with {LIBRDKAFKA[name]}"
             refuse(name, why, "--ca, --user and --password-file, without --client-config")
         elif name.lower() in FOLLOWED:
             refuse(name, "Kafka writes the names of settings in small letters", name.lower())
-        elif name.startswith(SECURITY):
-            refuse(name, "this client does not have what it asks for, or it is no setting of Kafka")
-        elif name != BOOTSTRAP:
+        else:
             others.append(name)
     if others:
         logging.getLogger(LOGGER).warning(
-            "only settings of security are read from a properties file, not %s", ", ".join(others)
+            "only the settings with which a client connects are read from a properties file,"
+            " not %s",
+            ", ".join(others),
         )
 
 
-def _tls(given: Mapping[str, str], refuse: Refuse) -> ClientSecurity:
-    algorithm = given.get("ssl.endpoint.identification.algorithm", "https").strip().lower()
+def _tls(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> ClientSecurity:
+    algorithm = given.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("https", ""):
         refuse("ssl.endpoint.identification.algorithm", "it has to be https, or empty")
-    ca = key_stores.pem(given.get("ssl.truststore.certificates", ""))
-    if location := given.get("ssl.truststore.location", "").strip():
-        ca = key_stores.certificates(Path(location), given.get("ssl.truststore.password", ""))
-    certificate = key_stores.pem(
-        given.get("ssl.keystore.key", "") + given.get("ssl.keystore.certificate.chain", "")
-    )
-    if location := given.get("ssl.keystore.location", "").strip():
-        certificate = key_stores.key(Path(location), given.get("ssl.keystore.password", ""))
     return ClientSecurity(
         has_tls=True,
-        ca=ca,
+        tls_version=_tls_version(given, refuse, warn),
+        ca=key_stores.trust_store(given, warn),
         checks_host=bool(algorithm),
-        certificate=certificate,
+        certificate=key_stores.key_store(given, warn),
         key_password=given.get("ssl.key.password", ""),
     )
 
 
-def _signed_in(tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse) -> ClientSecurity:
+def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
+    """The only version that the settings allow; "" if they allow both."""
+    known = {each.lower(): each for each in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
+    listed = given.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
+    enabled = {known.get(each.lower()) for each in listed}
+    versions = [each for each in TLS_VERSIONS if each in enabled]
+    if not versions:
+        refuse("ssl.enabled.protocols", f"it has neither {' nor '.join(TLS_VERSIONS)}")
+    if not enabled.issuperset(listed):
+        warn(f"ssl.enabled.protocols can only have {', '.join(known.values())}")
+    highest = (given.get("ssl.protocol") or "TLS").lower()
+    if highest not in ("tls", "ssl", *known):
+        refuse("ssl.protocol", f"it is not one of TLS, {', '.join(TLS_VERSIONS)}")
+    if known.get(highest) in OLD_TLS:
+        warn(f"ssl.protocol={known[highest]} leaves Java without a cipher; leave it out")
+    # With an older version as ssl.protocol, Java has none of the ciphers of TLS 1.3.
+    if highest not in ("tls", "ssl", "tlsv1.3"):
+        if "TLSv1.2" not in versions:
+            refuse("ssl.protocol", "it excludes TLSv1.3, the only one of ssl.enabled.protocols")
+        return "TLSv1.2"
+    return versions[0] if len(versions) == 1 else ""
+
+
+def _signed_in(
+    tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+) -> ClientSecurity:
     from dataclasses import replace  # noqa: PLC0415
 
     mechanism = given.get("sasl.mechanism", "").strip().upper()
@@ -230,15 +283,17 @@ def _signed_in(tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse) ->
         what = repr(mechanism) if mechanism else "Kafka's default, GSSAPI (Kerberos),"
         why = f"{what} is not one of {', '.join(MECHANISMS)}"
         refuse("sasl.mechanism", why, "sasl.mechanism=SCRAM-SHA-256")
+    if mechanism != given["sasl.mechanism"]:
+        warn(f"sasl.mechanism has to be written as {mechanism}")
     try:
-        login = jaas.parse(given.get("sasl.jaas.config", ""))
+        login = jaas.parse(given.get("sasl.jaas.config", ""), warn)
     except ValueError as problem:
         refuse("sasl.jaas.config", str(problem))
     options = login.options
     if mechanism == OAUTHBEARER:
         if any(name.startswith("unsecuredLogin") for name in options):
             refuse("sasl.jaas.config", "this client makes no unsigned tokens")
-        url = urlsplit(given.get("sasl.oauthbearer.token.endpoint.url", "").strip())
+        url = urlsplit(given.get("sasl.oauthbearer.token.endpoint.url", ""))
         if url.scheme.lower() != "file":
             refuse(
                 "sasl.oauthbearer.token.endpoint.url",
@@ -259,6 +314,9 @@ def _signed_in(tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse) ->
         )
     if not login.has_password:
         refuse("sasl.jaas.config", f"{login.module} does not go with {mechanism}")
+    # Java has no SCRAM until it has loaded that module.
+    if mechanism != PLAIN and not login.module.endswith("ScramLoginModule"):
+        warn(f"{mechanism} needs {jaas.WITH_PASSWORD['ScramLoginModule']} in sasl.jaas.config")
     if options.get("tokenauth", "").lower() == "true":
         refuse("sasl.jaas.config", "this client has no delegation tokens (tokenauth)")
     user, password = options.get("username", ""), options.get("password", "")

@@ -16,6 +16,8 @@ from kcluster.errors import ArgumentError
 
 PEM: Final = "-----BEGIN "
 
+TLS_VERSIONS: Final = ("TLSv1.2", "TLSv1.3")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientSecurity:
@@ -42,6 +44,9 @@ class ClientSecurity:
     """The file with the token for OAUTHBEARER. It is read for each sign-in."""
     token_extensions: tuple[tuple[str, str], ...] = ()
     """Further names and values for OAUTHBEARER, such as ("logicalCluster", "lkc-1")."""
+    tls_version: str = ""
+    """The only version of TLS that the client speaks: "TLSv1.2" or "TLSv1.3". Without it, the
+    client speaks both."""
 
     def __post_init__(self) -> None:
         known = {each.casefold(): each for each in MECHANISMS}
@@ -50,6 +55,11 @@ class ClientSecurity:
             raise ArgumentError(
                 f"there is no SASL mechanism {self.mechanism!r} here",
                 f"known are {', '.join(MECHANISMS)}",
+            )
+        if self.tls_version not in ("", *TLS_VERSIONS):
+            raise ArgumentError(
+                f"there is no TLS version {self.tls_version!r} here",
+                f"known are {', '.join(TLS_VERSIONS)}",
             )
         if self.token_file and mechanism not in ("", OAUTHBEARER):
             raise ArgumentError("a token file cannot be used here", "only OAUTHBEARER has tokens")

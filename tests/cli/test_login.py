@@ -56,7 +56,21 @@ def test_a_command_takes_the_address_from_a_properties_file(
         f'sasl.jaas.config={module} required username="alice" password="{PASSWORD}";\n'
     )
     assert main.run(["topic", "ls", "--client-config", str(file)]) == 0
-    assert "orders" in capsys.readouterr().out
+    printed = capsys.readouterr()
+    assert "orders" in printed.out
+    assert printed.err == (
+        f"{file}: Java would refuse or misread this file:"
+        " a trust store in the format PEM needs ssl.truststore.type=PEM\n"
+    )
+
+
+def test_an_address_may_have_a_protocol_and_a_ca_file_other_text(
+    broker: SecureBroker, directory: Path
+) -> None:
+    ca = directory / "ca.pem"
+    ca.write_bytes("# Zürich\n".encode("latin-1") + ca.read_bytes() + "\ufeff✓".encode())
+    login = ["--ca", str(ca), "--user", "alice", "--password-file", f"{directory}/alice"]
+    assert main.run(["topic", "ls", "-b", f"SASL_SSL://{broker.address}", *login]) == 0
 
 
 def test_a_properties_file_without_an_address_is_for_a_local_cluster(

@@ -34,10 +34,11 @@ class Issued:
 
 
 class Authority(Issued):
-    """An authority that has issued its own certificate."""
+    """An authority whose certificate is issued by `issuer`, or by itself."""
 
-    def __init__(self) -> None:
-        super().__init__(*_issue("authority", None, "", 30))
+    def __init__(self, issuer: Authority | None = None) -> None:
+        name = "authority" if issuer is None else "intermediate authority"
+        super().__init__(*_issue(name, issuer, "", 30, is_authority=True))
 
     def issue(self, name: str = "broker", host: str = "127.0.0.1", days: int = 30) -> Issued:
         """A certificate for one host. With fewer than 0 `days`, it has expired."""
@@ -45,7 +46,7 @@ class Authority(Issued):
 
 
 def _issue(
-    name: str, issuer: Issued | None, host: str, days: int
+    name: str, issuer: Issued | None, host: str, days: int, *, is_authority: bool = False
 ) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -58,7 +59,7 @@ def _issue(
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - 60 * DAY)
         .not_valid_after(now + days * DAY)
-        .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
+        .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
     )
     if host:
         named: x509.GeneralName = x509.DNSName(host)

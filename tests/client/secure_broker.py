@@ -54,6 +54,7 @@ class SecureBroker:
 
     def serve(self, accepted: socket.socket) -> None:
         accepted.settimeout(10)
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with contextlib.suppress(OSError), accepted:
             opened = accepted
             if self.context is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import logging
+import shlex
 from pathlib import Path
 
 import pytest
@@ -89,7 +90,7 @@ def test_keys_separators_and_escapes_are_those_of_java_util_properties() -> None
         ("ssl.engine.factory.class=com.example.Factory", "ssl.engine.factory.class"),
         ("ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "ssl.cipher.suites"),
         ("ssl.truststore.location=/does/not/exist.jks", "/does/not/exist.jks"),
-        ("sasl.username=hidden", "librdkafka has it"),
+        ("ssl.key.location=hidden", "librdkafka has it"),
         ("Security.Protocol=SSL", "in small letters"),
         ("config.providers=vault", "config.providers"),
         ('sasl.jaas.config=a.Krb5LoginModule required password="hidden";', "Krb5LoginModule"),
@@ -166,6 +167,16 @@ def test_certificates_and_keys_come_from_pem_and_pkcs12(file: Path) -> None:
     assert "JKS" in why_refused(file, wrong)
 
 
+def test_the_advice_for_a_jks_store_can_be_pasted_into_a_shell(file: Path) -> None:
+    store = file.with_name("Bob's $tore.jks")
+    store.write_bytes(b"\xfe\xed\xfe\xed\0\0\0\2")
+    with pytest.raises(UsageError) as raised:
+        read(file, f"security.protocol=SSL\nssl.truststore.location={store}")
+    assert shlex.split(raised.value.hint)[3:6] == [str(store), "-destkeystore", "Bob's $tore.p12"]
+
+
 def test_the_values_of_jaas_may_have_quotes_comments_and_escapes() -> None:
-    login = jaas.parse('a.B /* no */ REQUIRED one=\'x;"=/\' two="\\101\\n\\q" three=4; // no')
+    login = jaas.parse(
+        'a.B /* no */ REQUIRED one=\'x;"=/\' two="\\101\\n\\q" three=4; // no', print
+    )
     assert login == jaas.Login("a.B", {"one": 'x;"=/', "two": "A\nq", "three": "4"})

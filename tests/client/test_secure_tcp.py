@@ -119,6 +119,8 @@ def test_a_refused_token_is_reported_with_the_reason_of_the_broker(
     why = why_refused(broker, ClientSecurity(token_file=str(file)))
     assert "invalid_token" in why
     assert "abc" not in why
+    file.write_bytes(b"abc\xff")
+    assert "cannot read the token" in why_refused(broker, ClientSecurity(token_file=str(file)))
 
 
 def test_a_client_signs_in_again_before_its_session_ends(

@@ -1,0 +1,66 @@
+"""Finds out whether Java would trust a certificate of a PKCS12 file.
+
+Java trusts only certificates with an attribute that `keytool` writes and `openssl pkcs12` leaves
+out. The package `cryptography` does not show attributes, so this module decrypts the parts of the
+file that have certificates, and searches them.
+
+Sources: RFC 7292 (PKCS12), RFC 8018 (PBES2), sun.security.pkcs12.PKCS12KeyStore.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12Certificate
+
+# Object identifiers in DER, without tag and length.
+TRUSTED: Final = bytes.fromhex("6086480186f966adca7b0101")  # 2.16.840.1.113894.746875.1.1
+ENCRYPTED_DATA: Final = bytes.fromhex("2a864886f70d010706")
+PBES2: Final = bytes.fromhex("2a864886f70d01050d")
+HMAC_SHA_256: Final = bytes.fromhex("2a864886f70d0209")
+AES_256_CBC: Final = bytes.fromhex("60864801650304012a")
+
+
+def has_trust_mark(
+    content: bytes, password: str, certificates: Sequence[PKCS12Certificate]
+) -> bool:
+    """Whether a certificate has the attribute. `certificates` are those that `cryptography` has
+    read from `content`. In a file with other encryption than today's default of `keytool` and
+    OpenSSL, a name counts as the attribute, because `keytool` always writes both."""
+    try:
+        return TRUSTED in content or any(TRUSTED in part for part in _decrypted(content, password))
+    except (ValueError, IndexError):
+        return any(each.friendly_name for each in certificates)
+
+
+def _decrypted(content: bytes, password: str) -> Iterator[bytes]:
+    """The encrypted parts of a file. Raises ValueError or IndexError for other encryption."""
+    for part in _values(content, 0, 1, 1, 0, 0):  # PFX, authSafe, content, its octets, their list
+        kind, data = _values(part)
+        if kind != ENCRYPTED_DATA:
+            continue
+        _, algorithm, encrypted = _values(data, 0, 1)
+        scheme, parameters = _values(algorithm)
+        salt, iterations, *_, function = _values(parameters, 0, 1)
+        cipher, vector = _values(parameters, 1)
+        if (scheme, _values(function)[0], cipher) != (PBES2, HMAC_SHA_256, AES_256_CBC):
+            raise ValueError("the file has other encryption")
+        key = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, int.from_bytes(iterations))
+        yield Cipher(algorithms.AES(key), modes.CBC(vector)).decryptor().update(encrypted)
+
+
+def _values(der: bytes, *path: int) -> list[bytes]:
+    """The contents of consecutive DER values. Each index of `path` first leads into one value."""
+    found, at = [], 0
+    while at < len(der):
+        length, at = der[at + 1], at + 2
+        if length == 0x80:
+            raise ValueError("a value has no length")
+        if length > 0x80:
+            length, at = int.from_bytes(der[at : at + length - 0x80]), at + length - 0x80
+        found.append(der[at : at + length])
+        at += length
+    return _values(found[path[0]], *path[1:]) if path else found
