@@ -131,11 +131,14 @@ BROKER_SETTINGS: Final = table(
          doc="The file with the keys that sign the tokens of OAUTHBEARER, such as "
          "file:///home/me/keys.json. It is a JSON web key set."),
     Definition("sasl.oauthbearer.expected.issuer", _S, None,
-         doc="The issuer that tokens must have."),
+         doc="The issuer that signed tokens must have."),
     Definition("sasl.oauthbearer.expected.audience", _LIST, "",
-         doc="Tokens must be for one of these audiences."),
+         doc="Signed tokens must be for one of these audiences. If there is none, they must name "
+         "no audience."),
     Definition("sasl.oauthbearer.sub.claim.name", _S, "sub",
          doc="The claim of a token that names the user."),
+    Definition("sasl.oauthbearer.scope.claim.name", _S, "scope",
+         doc="The claim of a signed token that has its scopes. None may be empty or repeated."),
     Definition("sasl.oauthbearer.clock.skew.seconds", _I, "30",
          doc="By how much the clock of who has issued a token may differ."),
     Definition("sasl.oauthbearer.unsigned.tokens.enable", _B, "false", is_listed=False,

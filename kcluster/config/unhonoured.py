@@ -241,7 +241,6 @@ _WITHOUT_EFFECT: Final = {
         sasl.oauthbearer.jwt.retriever.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever
         sasl.oauthbearer.jwt.validator.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator
         sasl.oauthbearer.scope string null
-        sasl.oauthbearer.scope.claim.name string scope
         sasl.oauthbearer.token.endpoint.url string null
         sasl.server.callback.handler.class class null
         sasl.server.max.receive.size int 524288

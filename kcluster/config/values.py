@@ -34,7 +34,7 @@ class Kind(enum.Enum):
 
 BITS: Final = {Kind.SHORT: 16, Kind.INT: 32, Kind.LONG: 64}
 
-_BLANKS: Final = "".join(map(chr, range(33)))
+BLANKS: Final = "".join(map(chr, range(33)))
 """The characters that Java's `String.trim` removes."""
 _SEPARATOR: Final = re.compile(r"\s*,\s*")
 _WHOLE_NUMBER: Final = re.compile(r"[+-]?\d+")
@@ -44,7 +44,7 @@ _NUMBER: Final = re.compile(r"([+-]?(?:NaN|Infinity|(?:\d+\.?\d*|\.\d+)(?:[eE][+
 def normal(kind: Kind, text: str) -> str:
     """Convert a value to the text that Kafka shows for it. Raises ValueError, with Kafka's message,
     if it is not a value of this type."""
-    text = text.strip(_BLANKS)
+    text = text.strip(BLANKS)
     if kind in BITS:
         half = 2 ** (BITS[kind] - 1)
         if not _WHOLE_NUMBER.fullmatch(text) or not -half <= int(text) < half:
@@ -66,7 +66,7 @@ def normal(kind: Kind, text: str) -> str:
 
 def items(text: str) -> list[str]:
     """The items of a list. As in Kafka, items can be empty, but an empty text has no items."""
-    text = text.strip(_BLANKS)
+    text = text.strip(BLANKS)
     return _SEPARATOR.split(text) if text else []
 
 

@@ -135,6 +135,7 @@ class SignIns:
             issuer=settings.text(f"{prefix}expected.issuer"),
             audience=[each.strip() for each in audience if each.strip()],
             user_claim=settings.text(f"{prefix}sub.claim.name"),
+            scope_claim=settings.text(f"{prefix}scope.claim.name"),
             skew_ms=settings.int(f"{prefix}clock.skew.seconds") * 1000,
         )
 
@@ -248,7 +249,7 @@ class SignIn:
         response = refusal(key, request, ErrorCode.ILLEGAL_SASL_STATE, version=version)
         call = Call(connections, self.connection, header, NO_BODY)
         self.connection.calls.append(call)
-        refused = self._answer(b"")  # it knows why the last token was refused
+        refused = self._answer(b"", turn)  # it knows why the last token was refused
         assert isinstance(refused, Refused), "an empty token was accepted"
         self._fail(turn, lambda later, _: call.answer(later, response), refused)
         return True
@@ -270,7 +271,6 @@ class SignIn:
             self._fail(turn, lambda later, _: call.answer(later, refusal), Refused(why))
             return None
         self._mechanism = mechanism
-        self._exchange = self.shared.exchange(mechanism, turn)
         has_headers = call.header.api_version > 0
         self._stage = Stage.TOKENS if has_headers else Stage.BARE_TOKENS
         return SaslHandshakeResponse(mechanisms=offered)
@@ -296,12 +296,12 @@ class SignIn:
             error = ErrorCode.SASL_AUTHENTICATION_FAILED
             call.answer(later, SaslAuthenticateResponse(error_code=error, error_message=text))
 
-        self._take(self._answer(token), turn, reply, refuse)
+        self._take(self._answer(token, turn), turn, reply, refuse)
 
     def _bare_token(self, token: bytes, turn: Turn) -> None:
         asked = BareToken(self)
         self._take(
-            self._answer(token),
+            self._answer(token, turn),
             turn,
             lambda later, reply, _: asked.answer(later, reply),
             lambda later, text: None,
@@ -309,8 +309,10 @@ class SignIn:
 
     # --- outcomes ---------------------------------------------------------------------------
 
-    def _answer(self, token: bytes) -> Answer:
-        assert self._exchange is not None, "a token came before the handshake"
+    def _answer(self, token: bytes, turn: Turn) -> Answer:
+        if self._exchange is None:
+            # It begins with the first token, which a client may have made after the handshake.
+            self._exchange = self.shared.exchange(self._mechanism, turn)
         return self._exchange.answer(token)
 
     def checked(self, event: CheckEnded, turn: Turn) -> None:

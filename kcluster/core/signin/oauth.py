@@ -6,7 +6,7 @@
 
 Only then does the client get the error SASL_AUTHENTICATION_FAILED.
 
-Sources: RFC 7628; KIP-255; `OAuthBearerSaslServer`.
+Sources: RFC 7628; KIP-255; `OAuthBearerSaslServer` and `OAuthBearerClientInitialResponse`.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ from kcluster.core.signin.keys import InvalidToken
 from kcluster.core.signin.tokens import TokenRules, read_token
 
 _FIRST: Final = re.compile(
-    r"[ny],(?:a=(?P<authorized>[^,]*))?,\x01(?P<pairs>(?:[A-Za-z]+=[^\x01]*\x01)*)\x01"
+    r"n,(?:a=(?P<authorized>[\x01-+\--\x7f]+))?,\x01"
+    r"(?P<pairs>(?:[A-Za-z]+=[ -~\t\r\n]+\x01)*)\x01"
 )
-_BEARER: Final = re.compile(r"(?i:bearer) +(?P<token>[-_.a-zA-Z0-9]+)")
+_BEARER: Final = re.compile(r"(?i:bearer) +(?P<token>[-_.a-zA-Z0-9]+=*)")
 
 INVALID: Final = b'{"status":"invalid_token"}'
 
@@ -38,10 +39,12 @@ class OauthExchange:
         if self._refused is not None:
             return self._refused
         found = _FIRST.fullmatch(message.decode("utf-8", "replace"))
-        pairs = [] if found is None else found["pairs"].split("\x01")
+        if found is None:
+            return Refused("the first message is not one of OAUTHBEARER, in ASCII")
+        pairs = found["pairs"].split("\x01")
         values = [pair.removeprefix("auth=") for pair in pairs if pair.startswith("auth=")]
         bearer = _BEARER.fullmatch(values[0]) if len(values) == 1 else None
-        if found is None or bearer is None:
+        if bearer is None:
             return Refused("the first message has no token")
         try:
             user, ends_ms = read_token(bearer["token"], self._rules, self._now_ms)

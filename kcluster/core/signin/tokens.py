@@ -2,30 +2,39 @@
 
     <header>.<claims>.<signature>     each in base64
 
-Sources: RFC 7515 (JWS), RFC 7519 (JWT); KIP-768 and `BrokerJwtValidator` for what Kafka checks,
-`OAuthBearerUnsecuredJws` for tokens without signature.
+Kafka has one validator for signed tokens and another for unsigned ones, and their rules differ.
+
+Sources: RFC 7515 (JWS), RFC 7519 (JWT); KIP-768, `BrokerJwtValidator` and `JwtConsumer` of jose4j
+for signed tokens; `OAuthBearerUnsecuredValidatorCallbackHandler` for unsigned ones.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
+from kcluster.config.values import BLANKS, LONG_MAX
 from kcluster.core.signin.keys import InvalidToken, Key, check_signature, from_base64
+
+LATEST_END_MS: Final = 1 << 42
+"""A time in the year 2109. Later ends are moved to it, because Java's clients count the length of
+a session in nanoseconds, with 64 bits."""
 
 
 class TokenRules(msgspec.Struct, frozen=True):
-    """Which tokens are accepted."""
+    """Which tokens are accepted. Only `accepts_unsigned` and `user_claim` concern unsigned ones."""
 
     keys: Sequence[Key] = ()
     accepts_unsigned: bool = False
     issuer: str = ""
     """Empty for any."""
     audience: Sequence[str] = ()
-    """A token must be for one of these; empty for any."""
+    """A token must be for one of these. If there is none, a token must name no audience."""
     user_claim: str = "sub"
+    scope_claim: str = "scope"
     skew_ms: int = 30_000
     """By how much the clocks may differ."""
 
@@ -37,56 +46,123 @@ def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
         raise InvalidToken("it is not a JSON web token")
     header, claims = _json(parts[0]), _json(parts[1])
     algorithm = header.get("alg")
-    if "crit" in header:
-        raise InvalidToken("its header has extensions")
     if algorithm == "none":
         if not rules.accepts_unsigned:
             raise InvalidToken("it is not signed, see sasl.oauthbearer.unsigned.tokens.enable")
         if parts[2]:
             raise InvalidToken("it has a signature, and says that it has none")
+        user, ends_ms = _read_unsigned(claims, rules.user_claim, now_ms)
     else:
+        if header.get("crit"):
+            raise InvalidToken("its header has extensions")
+        if str(header.get("cty")).lower() in ("jwt", "application/jwt"):
+            raise InvalidToken("its header says that it contains another token (cty)")
         content = token.rpartition(".")[0].encode()
         signature = from_base64(parts[2])
         check_signature(content, signature, str(algorithm), header.get("kid"), rules.keys)
-        if claims.get("iat") is None:
-            raise InvalidToken("it does not say when it was issued (iat)")
-    return _check_claims(claims, rules, now_ms)
+        for part in parts[:2]:
+            _json(part, has_unique_names=True)
+        user, ends_ms = _read_signed(claims, rules, now_ms)
+    return user, min(ends_ms, LATEST_END_MS)
 
 
-def _check_claims(claims: dict[str, Any], rules: TokenRules, now_ms: int) -> tuple[str, int]:
-    ends_ms = _time_ms(claims, "exp")
+def _read_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tuple[str, int]:
+    """Kafka allows no difference between clocks here, and ignores `nbf`, `iss` and `aud`."""
+    ends_ms, issued_ms = _time_ms(claims, "exp"), _time_ms(claims, "iat")
     if ends_ms is None:
         raise InvalidToken("it has no end (exp)")
-    if ends_ms + rules.skew_ms <= now_ms:
+    if ends_ms <= now_ms:
         raise InvalidToken("it has expired")
-    begins_ms, issued_ms = _time_ms(claims, "nbf"), _time_ms(claims, "iat")
-    if begins_ms is not None and begins_ms - rules.skew_ms > now_ms:
-        raise InvalidToken("it is not valid yet (nbf)")
-    if issued_ms is not None and issued_ms > ends_ms:
-        raise InvalidToken("it ended before it was issued (iat)")
+    if issued_ms is None and "iat" in claims:
+        raise InvalidToken("iat is not a time")
+    if issued_ms is not None and issued_ms > now_ms:
+        raise InvalidToken("it was issued in the future (iat)")
+    if type(claims.get("scope")) in (int, float):
+        raise InvalidToken("its scope is a number (scope)")
+    user = claims.get(user_claim)
+    if not isinstance(user, str) or not user.strip(BLANKS):
+        raise InvalidToken(f"it names no user ({user_claim})")
+    return user, ends_ms
+
+
+def _read_signed(claims: dict[str, Any], rules: TokenRules, now_ms: int) -> tuple[str, int]:
+    ends_ms = _check_times(claims, rules.skew_ms, now_ms)
     if rules.issuer and claims.get("iss") != rules.issuer:
         raise InvalidToken("it has another issuer (iss)")
-    audience = claims.get("aud")
-    audience = audience if isinstance(audience, list) else [audience]
-    if rules.audience and not any(each in audience for each in rules.audience):
-        raise InvalidToken("it is for another audience (aud)")
+    _check_audience(claims.get("aud"), rules.audience)
+    _check_scopes(claims.get(rules.scope_claim), rules.scope_claim)
     user = claims.get(rules.user_claim)
-    if not isinstance(user, str) or not user.strip():
+    if not isinstance(user, str) or not user.strip(BLANKS):
         raise InvalidToken(f"it names no user ({rules.user_claim})")
-    return user.strip(), ends_ms
+    for name in ("iss", "sub", "jti"):
+        if not isinstance(claims.get(name), str | None):
+            raise InvalidToken(f"{name} is not text")
+    return user.strip(BLANKS), ends_ms
+
+
+def _check_times(claims: dict[str, Any], skew_ms: int, now_ms: int) -> int:
+    """Returns the end of a signed token. jose4j drops the fractions of seconds."""
+    ends_ms, issued_ms, begins_ms = (
+        None if (ms := _time_ms(claims, name)) is None else ms - ms % 1000
+        for name in ("exp", "iat", "nbf")
+    )
+    if ends_ms is None:
+        raise InvalidToken("it has no end (exp)")
+    if issued_ms is None or issued_ms < 0:
+        raise InvalidToken("it does not say when it was issued (iat)")
+    if ends_ms + skew_ms <= now_ms:
+        raise InvalidToken("it has expired")
+    if issued_ms > ends_ms:
+        raise InvalidToken("it ended before it was issued (iat)")
+    if begins_ms is not None and begins_ms - skew_ms > now_ms:
+        raise InvalidToken("it is not valid yet (nbf)")
+    if begins_ms is not None and begins_ms > ends_ms:
+        raise InvalidToken("it ends before it becomes valid (nbf)")
+    return ends_ms
+
+
+def _check_audience(claim: object, expected: Sequence[str]) -> None:
+    if not expected:
+        if claim is not None:
+            raise InvalidToken(
+                "it names an audience (aud), and sasl.oauthbearer.expected.audience is not set"
+            )
+        return
+    named = claim if isinstance(claim, list) else [claim]
+    if not all(isinstance(each, str | None) for each in named):
+        raise InvalidToken("aud is not text")
+    if not any(each in named for each in expected):
+        raise InvalidToken("it is for another audience (aud)")
+
+
+def _check_scopes(claim: object, name: str) -> None:
+    """Kafka takes a text as one scope, and ignores a claim that is neither text nor a list."""
+    scopes = [claim] if isinstance(claim, str) else claim if isinstance(claim, list) else []
+    if not all(isinstance(each, str) and each.strip(BLANKS) for each in scopes):
+        raise InvalidToken(f"it has a scope that is empty or not text ({name})")
+    if len({each.strip(BLANKS) for each in scopes}) < len(scopes):
+        raise InvalidToken(f"it has the same scope twice ({name})")
+
+
+def _check_names(members: list[tuple[str, object]]) -> None:
+    if len(dict(members)) < len(members):
+        raise InvalidToken("its JSON has the same name twice in one object")
 
 
 def _time_ms(claims: dict[str, Any], name: str) -> int | None:
     seconds = claims.get(name)
     if seconds is None:
         return None
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds < 1e12:
+    if type(seconds) not in (int, float) or abs(seconds) * 1000 > LONG_MAX:
         raise InvalidToken(f"{name} is not a time")
     return int(seconds * 1000)
 
 
-def _json(part: str) -> dict[str, Any]:
+def _json(part: str, *, has_unique_names: bool = False) -> dict[str, Any]:
+    data = from_base64(part)
     try:
-        return msgspec.json.decode(from_base64(part), type=dict[str, Any])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        if has_unique_names:  # msgspec does not notice a repeated name
+            json.loads(data, object_pairs_hook=_check_names)
+        return msgspec.json.decode(data, type=dict[str, Any])
+    except (msgspec.MsgspecError, ValueError, RecursionError):
         raise InvalidToken("it is not a JSON web token") from None

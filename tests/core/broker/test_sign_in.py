@@ -398,3 +398,13 @@ def test_no_order_of_requests_serves_a_stranger_or_ends_the_broker(
         connection = member.core.connections.by_number.get(1)
         if connection is None or connection.user == ANONYMOUS:
             assert member.records() == []
+
+
+def test_a_token_may_be_made_after_the_handshake() -> None:
+    stage = stage_of("OAUTHBEARER", sasl_oauthbearer_unsigned_tokens_enable="true")
+    begin(stage[1], "OAUTHBEARER")
+    stage.wait(5000)
+    now_s = stage[1].clock()[1] / 1000
+    token = token_maker.unsigned({"sub": "alice", "iat": now_s, "exp": now_s + 9}, alg="none")
+    send(stage[1], f"n,,\x01auth=Bearer {token}.\x01\x01".encode())
+    assert user_of(stage[1]) == "alice"

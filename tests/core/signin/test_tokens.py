@@ -11,6 +11,7 @@ from kcluster.core.signin.exchange import Accepted, Challenge, Refused
 from kcluster.core.signin.keys import InvalidToken, read_keys
 from kcluster.core.signin.oauth import INVALID, OauthExchange
 from kcluster.core.signin.tokens import TokenRules, read_token
+from tests.core.signin import token_cases
 from tests.core.signin import token_maker as maker
 
 NOW_S = 1_800_000_000
@@ -44,6 +45,12 @@ def test_a_signed_token_names_the_user_and_its_end() -> None:
 def test_claims_are_checked(changes: dict[str, Any], why: str) -> None:
     with pytest.raises(InvalidToken, match=why):
         read(maker.signed({**CLAIMS, **changes}))
+
+
+def test_each_token_names_the_user_that_it_names_in_kafka() -> None:
+    cases = token_cases.cases(NOW_S)
+    ours = {name: token_cases.our_user(*case[:2], NOW_S) for name, case in cases.items()}
+    assert ours == {name: user for name, (_, _, user) in cases.items()}
 
 
 def test_only_a_key_of_the_broker_counts() -> None:
