@@ -12,8 +12,8 @@ class Limits(msgspec.Struct, frozen=True):
 
     other_request_bytes: int = 8 << 20
     """Largest size of a request other than Produce."""
-    first_requests_bytes: int = 64 << 10
-    """Largest size of a request of a client that has not signed in (Kafka: 512 KiB)."""
+    early_request_bytes: int = 64 << 10
+    """Largest size of a request that waits while the password of its client is checked."""
     header_tagged_fields: int = 16
     """Tagged fields in the header of a request."""
     requests_in_flight: int = 8

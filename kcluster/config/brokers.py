@@ -127,6 +127,8 @@ BROKER_SETTINGS: Final = table(
     Definition("connections.max.reauth.ms", _L, "0",
          doc="A client has to sign in again after this time, on the same connection; never if it "
          "is 0."),
+    Definition("sasl.server.max.receive.size", _I, "524288",
+         doc="The size of the largest request with which a client signs in."),
     Definition("sasl.oauthbearer.jwks.endpoint.url", _S, None,
          doc="The file with the keys that sign the tokens of OAUTHBEARER, such as "
          "file:///home/me/keys.json. It is a JSON web key set."),

@@ -243,7 +243,6 @@ _WITHOUT_EFFECT: Final = {
         sasl.oauthbearer.scope string null
         sasl.oauthbearer.token.endpoint.url string null
         sasl.server.callback.handler.class class null
-        sasl.server.max.receive.size int 524288
         security.providers string null
     """,  # noqa: E501 - one row a setting
     "The controller of kcluster is a single process, without a quorum.": """

@@ -42,6 +42,7 @@ def run(arguments: ServerArguments) -> int:
         descriptors_max=lambda: shares(platform.file_limit()).clients,
         idle_ms=limit(settings.int("connections.max.idle.ms")),
         has_sign_in=bool(arguments.security.mechanisms),
+        sign_in_bytes_max=limit(settings.int("sasl.server.max.receive.size")),
         say=runtime.write_log,
     )
     if arguments.security.has_tls:

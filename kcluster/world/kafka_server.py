@@ -23,7 +23,8 @@ the new connection is closed at once, so that its client knows. Kafka leaves it 
 the client gives up. With TLS, a connection counts from the beginning of its handshake
 (`handshakes.py`).
 
-**Before the sign-in**, a request may have `LIMITS.first_requests_bytes`.
+**Before the sign-in**, a request may have `sasl.server.max.receive.size` bytes. It counts as memory
+for requests, like any other.
 """
 
 from __future__ import annotations
@@ -83,6 +84,7 @@ class KafkaServer:
         descriptors_max: Callable[[], int] = lambda: 1 << 20,
         idle_ms: int = 600_000,
         has_sign_in: bool = False,
+        sign_in_bytes_max: int = 524_288,
         say: Callable[[str], None] | None = None,
     ) -> None:
         """Bind all addresses (see `Acceptor`). Connections are accepted from `start` on.
@@ -91,12 +93,13 @@ class KafkaServer:
         `queued.max.request.bytes`, `max.connections` and `connections.max.idle.ms`.
         `descriptors_max` is the number of connections that the process has descriptors for. The
         limits that are functions may change, and are called for each new connection. With
-        `has_sign_in`, a client may send large requests only after a reply with `has_signed_in`.
-        `say` gets lines for the log file."""
+        `has_sign_in`, a request may have only `sign_in_bytes_max` until a reply has
+        `has_signed_in`. `say` gets lines for the log file."""
         self.loop = loop
         self.disk = disk
         self.request_bytes_max = request_bytes_max
         self.has_sign_in = has_sign_in
+        self.sign_in_bytes_max = sign_in_bytes_max
         self.queued_bytes_max = queued_bytes_max
         self.large_bytes = queued_bytes_max // SMALL_PART
         """Frames of more bytes are large: they are read in `rounds`, and get less memory."""

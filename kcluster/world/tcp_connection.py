@@ -88,7 +88,7 @@ class TcpConnection:
         self.opened_at = now
         self.request_bytes_max = server.request_bytes_max
         if server.has_sign_in:
-            self.request_bytes_max = min(self.request_bytes_max, LIMITS.first_requests_bytes)
+            self.request_bytes_max = min(self.request_bytes_max, server.sign_in_bytes_max)
         self.deadline = now + server.idle_s
         """When the connection expires, by the loop's clock, unless the client sends or reads."""
         self._is_queued = False
@@ -282,6 +282,12 @@ class TcpConnection:
             if not 0 < length <= self.request_bytes_max:
                 if length >> 16 == TLS_BEGIN and not self._has_framed:
                     server.failed(self.origin, "it uses TLS, and this cluster does not")
+                elif self.request_bytes_max < min(length, server.request_bytes_max):
+                    server.failed(
+                        self.origin,
+                        f"its request has {length} bytes, and sasl.server.max.receive.size allows"
+                        f" {self.request_bytes_max} before the sign-in",
+                    )
                 self.close()
                 return end
             if (

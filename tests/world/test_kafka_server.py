@@ -496,15 +496,19 @@ def signing_in(event: Any, turn: Turn) -> None:
 
 def test_only_clients_that_have_signed_in_may_send_large_requests(harness: Any) -> None:
     """CVE-2022-34917: Kafka allocated what a client announced before it had signed in."""
-    harness.serve(has_sign_in=True)
+    server = harness.serve(has_sign_in=True)
     harness.core.on_event = signing_in
-    largest = frame(bytes(kafka_server.LIMITS.first_requests_bytes - 2), PRODUCE)
-    larger = frame(bytes(kafka_server.LIMITS.first_requests_bytes - 1), PRODUCE)
+    causes: list[str] = []
+    server.failed = lambda origin, cause: causes.append(cause)
+    largest = frame(bytes(524_288 - 2), PRODUCE)
+    larger = frame(bytes(524_288 - 1), PRODUCE)
     stranger, client = harness.connect(), harness.connect()
     stranger.send(largest)
     assert harness.read(stranger, len(largest)) == largest
     stranger.send(larger[:6])
     assert harness.is_closed(stranger)
+    [cause] = causes
+    assert "has 524289 bytes, and sasl.server.max.receive.size allows 524288" in cause
     client.send(frame(b"me"))
     harness.read(client, len(frame(b"me")))
     client.send(larger)

@@ -218,7 +218,7 @@ class SignIn:
                 self._bare_token(bytes(frame), turn)
                 return False
             case Stage.CHECKING:
-                may_pass = len(frame) <= LIMITS.first_requests_bytes
+                may_pass = len(frame) <= LIMITS.early_request_bytes
                 if may_pass:
                     self._held.append(memoryview(bytearray(frame)))
                     return False
@@ -310,6 +310,9 @@ class SignIn:
     # --- outcomes ---------------------------------------------------------------------------
 
     def _answer(self, token: bytes, turn: Turn) -> Answer:
+        # The TCP server applies this limit only until the first sign-in of a connection.
+        if 0 <= self.shared.known.settings.int("sasl.server.max.receive.size") < len(token):
+            return Refused(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
         if self._exchange is None:
             # It begins with the first token, which a client may have made after the handshake.
             self._exchange = self.shared.exchange(self._mechanism, turn)

@@ -8,20 +8,23 @@ Source: RFC 4616.
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 from collections.abc import Mapping
 from typing import Final
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
+from kcluster.core.refusals import NAME_CHARACTERS
 from kcluster.core.signin.exchange import Accepted, Refused
-from kcluster.core.signin.scram import credential_of, pretended, salted_password
+from kcluster.core.signin.scram import HASHES, credential_of, pretended
 
 INVALID: Final = "Authentication failed: Invalid username or password"
 """What Kafka tells the client. Programs may look for it."""
 
 
 class PasswordCheck:
-    """A password that has to be compared with the one of its user."""
+    """A password that has to be compared with the one of its user. Checks wait in a queue, so each
+    keeps only a few bytes of what the client has sent."""
 
     def __init__(
         self,
@@ -31,8 +34,11 @@ class PasswordCheck:
         credential: ScramCredential,
         is_known: bool,
     ) -> None:
-        self._user = user
-        self._password = password
+        self._user = user if is_known else user[:NAME_CHARACTERS]
+        # HMAC uses the hash of a key that is longer than a block (RFC 2104, section 2).
+        key = password.encode()
+        hashed = hashlib.new(HASHES[mechanism], key)
+        self._key = hashed.digest() if len(key) > hashed.block_size else key
         self._mechanism = mechanism
         self._credential = credential
         self._is_known = is_known
@@ -40,7 +46,7 @@ class PasswordCheck:
 
     def run(self) -> Accepted | Refused:
         salt, iterations = self._credential.salt, self._credential.iterations
-        salted = salted_password(self._password, salt, iterations, self._mechanism)
+        salted = hashlib.pbkdf2_hmac(HASHES[self._mechanism], self._key, salt, iterations)
         given = credential_of(salted, salt, iterations, self._mechanism)
         is_right = hmac.compare_digest(given.stored_key, self._credential.stored_key)
         if not self._is_known:

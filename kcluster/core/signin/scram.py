@@ -23,6 +23,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
+from kcluster.core.refusals import NAME_CHARACTERS
 from kcluster.core.signin.exchange import Accepted, Answer, Challenge, Refused
 
 ITERATIONS: Final = 4096
@@ -72,6 +73,9 @@ def pretended(user: str, secret: str, mechanism: ScramMechanism) -> ScramCredent
 
 
 class ScramExchange:
+    """It keeps only hashes of the first messages, because a client that has not signed in chooses
+    their size."""
+
     def __init__(
         self,
         mechanism: ScramMechanism,
@@ -87,8 +91,10 @@ class ScramExchange:
         self._user = ""
         self._credential: ScramCredential | None = None
         self._is_known = False
-        self._first = ""
-        """The first messages of both sides, which the proof covers."""
+        self._nonces_hash = b""
+        """The hash of the nonces of both sides."""
+        self._signatures: list[hmac.HMAC] = []
+        """The signatures of the client and of the broker, up to the end of the first messages."""
 
     def answer(self, token: bytes) -> Answer:
         try:
@@ -109,29 +115,35 @@ class ScramExchange:
         if ",tokenauth=true" in found["extensions"].lower():
             return Refused("delegation tokens are not supported", user)
         credential = self._credentials.get(user, {}).get(self._mechanism)
-        self._user, self._is_known = user, credential is not None
+        self._is_known = credential is not None
+        self._user = user if self._is_known else user[:NAME_CHARACTERS]
         if credential is None:
             credential = pretended(user, self._secret, self._mechanism)
         self._credential = credential
-        self._nonce = found["nonce"] + self._nonce
+        nonces = found["nonce"] + self._nonce
+        self._nonces_hash = hashlib.sha256(nonces.encode()).digest()
         salt = base64.b64encode(credential.salt).decode()
-        reply = f"r={self._nonce},s={salt},i={credential.iterations}"
-        self._first = f"{found['bare']},{reply}"
+        reply = f"r={nonces},s={salt},i={credential.iterations}"
+        self._signatures = [
+            hmac.new(key, f"{found['bare']},{reply},".encode(), HASHES[self._mechanism])
+            for key in (credential.stored_key, credential.server_key)
+        ]
         return Challenge(reply.encode())
 
     def _end(self, text: str, credential: ScramCredential) -> Answer:
         found = _LAST.fullmatch(text)
         if found is None:
             return Refused("the last message is not one of SCRAM", self._user)
-        if found["nonce"] != self._nonce:
+        if hashlib.sha256(found["nonce"].encode()).digest() != self._nonces_hash:
             return Refused("the nonce is not that of this exchange", self._user)
         try:
             proof = base64.b64decode(found["proof"], validate=True)
         except (binascii.Error, ValueError):
             proof = b""
         name = HASHES[self._mechanism]
-        signed = f"{self._first},{found['unproven']}".encode()
-        signature = hmac.digest(credential.stored_key, signed, name)
+        for each in self._signatures:
+            each.update(found["unproven"].encode())
+        signature, own_signature = (each.digest() for each in self._signatures)
         client_key = bytes(a ^ b for a, b in zip(proof, signature, strict=False))
         is_right = hmac.compare_digest(
             hashlib.new(name, client_key).digest(), credential.stored_key
@@ -140,8 +152,7 @@ class ScramExchange:
             return Refused("there is no such user", self._user)
         if not is_right or len(proof) != len(signature):
             return Refused("the password is wrong", self._user)
-        signature = hmac.digest(credential.server_key, signed, name)
-        return Accepted(self._user, b"v=" + base64.b64encode(signature))
+        return Accepted(self._user, b"v=" + base64.b64encode(own_signature))
 
 
 def _name(escaped: str) -> str | None:

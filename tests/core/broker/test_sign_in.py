@@ -250,7 +250,7 @@ def test_only_small_requests_wait_for_the_check() -> None:
     member = stage_of("PLAIN")[1]
     begin(member, "PLAIN")
     send(member, b"\0alice\0alice")
-    member.asks(produce(bytes(LIMITS.first_requests_bytes)), 9)
+    member.asks(produce(bytes(LIMITS.early_request_bytes)), 9)
     assert member.closed == [1]
 
 
@@ -408,3 +408,12 @@ def test_a_token_may_be_made_after_the_handshake() -> None:
     token = token_maker.unsigned({"sub": "alice", "iat": now_s, "exp": now_s + 9}, alg="none")
     send(stage[1], f"n,,\x01auth=Bearer {token}.\x01\x01".encode())
     assert user_of(stage[1]) == "alice"
+
+
+def test_the_limit_of_the_size_also_holds_when_a_client_signs_in_again() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000", sasl_server_max_receive_size="300")
+    sign_in(stage[1])
+    begin(stage[1])
+    send(stage[1], b"n,,n=alice,r=" + b"x" * 300)
+    [failure] = stage[1].traced(SignInFailed)
+    assert failure.cause == "its 313 bytes are more than sasl.server.max.receive.size"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hmac
+import sys
 
 import pytest
 
@@ -140,3 +141,21 @@ def test_the_keys_of_a_user_are_not_printed() -> None:
     assert "iterations=4096" in shown
     assert "key" not in shown
     assert "salt" not in shown
+
+
+def test_a_client_that_has_not_signed_in_leaves_few_bytes_in_the_broker() -> None:
+    long = "x" * 50_000
+    scram = exchange()
+    assert isinstance(scram.answer(f"n,,n={long},r={long}".encode()), Challenge)
+    check = PlainExchange(USERS, "").answer(f"\0{long}\0{long}".encode())
+    for waiting in (scram, check):
+        assert sum(map(sys.getsizeof, vars(waiting).values())) < 2000
+
+
+@pytest.mark.parametrize("length", [64, 65])
+def test_plain_accepts_passwords_around_the_size_of_a_block(length: int) -> None:
+    password = "x" * length
+    users = {"user": {SHA_256: credential(password)}}
+    check = PlainExchange(users, "").answer(f"\0user\0{password}".encode())
+    assert isinstance(check, PasswordCheck)
+    assert check.run() == Accepted("user")
