@@ -196,6 +196,10 @@ def _set_password(broker: KafkaConnection, cluster: str, name: str, password: st
     passwords.write_password(security_dir(directory), name, password)
     file = passwords.password_file(security_dir(directory), name)
     output.tick(f"user {name} has the password in {file}")
+    if not name.isascii():
+        output.note(
+            f"{name} can sign in only with PLAIN: as in Kafka, SCRAM needs a user name in ASCII"
+        )
     if not set(WITH_PASSWORD) & set(known.security.mechanisms):
         output.note("nobody can sign in with a password yet; that needs kcluster up --auth scram")
 

@@ -165,6 +165,8 @@ def client_settings(
     with_password = [name for name in security.mechanisms if name in WITH_PASSWORD]
     if with_password:
         user = user or ADMIN
+        if not user.isascii() and "PLAIN" in with_password:
+            with_password = ["PLAIN"]  # SCRAM refuses such a name
         password = password or _known_password(secrets, user, cluster.name)
         return replace(found, mechanism=with_password[0], user=user, password=password)
     if user is not None and not found.certificate:

@@ -72,3 +72,8 @@ def test_a_user_in_another_letter_case_is_named(tmp_path: Path) -> None:
     with pytest.raises(UsageError) as refused:
         client_settings(tmp_path, cluster(False, "PLAIN"), "jörg")
     assert refused.value.hint == "--user 'Jörg'"
+
+
+def test_a_name_that_scram_refuses_gets_the_settings_for_plain(tmp_path: Path) -> None:
+    found = client_settings(tmp_path, cluster(False, "SCRAM-SHA-256", "PLAIN"), "jörg", "secret")
+    assert found.mechanism == "PLAIN"

@@ -19,7 +19,7 @@ from kcluster.core.signin.keys import InvalidToken
 from kcluster.core.signin.tokens import TokenRules, read_token
 
 _FIRST: Final = re.compile(
-    r"n,(?:a=(?P<authorized>[\x01-+\--\x7f]+))?,\x01"
+    r"n,(?:a=(?P<authorized>(?:[\x01-+\--<>-\x7f]|=2C|=3D)+))?,\x01"
     r"(?P<pairs>(?:[A-Za-z]+=[ -~\t\r\n]+\x01)*)\x01"
 )
 _BEARER: Final = re.compile(r"(?i:bearer) +(?P<token>[-_.a-zA-Z0-9]+=*)")

@@ -9,7 +9,7 @@ A client that names an unknown user gets a salt that is made up, and is refused 
 does not learn which users exist.
 
 Sources: RFC 5802, RFC 7677; KIP-84 for Kafka, which does not prepare names and passwords with
-SASLprep (`ScramFormatter`).
+SASLprep (`ScramFormatter`), and takes the first message only in ASCII (`ScramMessages`).
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ NONCE_BYTES: Final = 18
 HASHES: Final = {ScramMechanism.SHA_256: "sha256", ScramMechanism.SHA_512: "sha512"}
 
 _FIRST: Final = re.compile(
-    r"[ny],(?:a=(?P<authorized>[^,]*))?,"
-    r"(?P<bare>n=(?P<user>[^,]+),r=(?P<nonce>[!-+\--~]+)(?P<extensions>(?:,[a-zA-Z]+=[^,]*)*))"
+    r"n,(?:a=(?P<authorized>[^,]+))?,"
+    r"(?P<bare>n=(?P<user>[^,]+),r=(?P<nonce>[!-+\--~]+)(?P<extensions>(?:,[a-zA-Z]+=[^,]+)*))"
 )
 _LAST: Final = re.compile(
     r"(?P<unproven>c=[a-zA-Z0-9/+=]*,r=(?P<nonce>[!-+\--~]+)(?:,[a-zA-Z]+=[^,]*)*),p=(?P<proof>[^,]+)"
@@ -110,6 +110,10 @@ class ScramExchange:
         user = None if found is None else _name(found["user"])
         if found is None or user is None:
             return Refused("the first message is not one of SCRAM without channel binding")
+        if not user.isascii():
+            return Refused("Kafka's SCRAM accepts only user names in ASCII", user)
+        if not text.isascii() or "\0" in text:
+            return Refused("the first message has a character that Kafka does not accept", user)
         if found["authorized"] and _name(found["authorized"]) != user:
             return Refused("the authorization id names another user", user)
         if ",tokenauth=true" in found["extensions"].lower():

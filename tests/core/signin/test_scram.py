@@ -12,6 +12,7 @@ from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.signin.exchange import Accepted, Answer, Challenge, Refused
 from kcluster.core.signin.plain import PasswordCheck, PlainExchange
 from kcluster.core.signin.scram import ScramExchange, credential_of, salted_password
+from tests.core.signin import first_messages
 from tests.core.signin.scram_client import ScramClient
 
 SHA_256, SHA_512 = ScramMechanism
@@ -159,3 +160,11 @@ def test_plain_accepts_passwords_around_the_size_of_a_block(length: int) -> None
     check = PlainExchange(users, "").answer(f"\0user\0{password}".encode())
     assert isinstance(check, PasswordCheck)
     assert check.run() == Accepted("user")
+
+
+def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
+    cases = first_messages.SCRAM
+    answers = {text: exchange().answer(text.encode()) for text in cases}
+    assert {text: isinstance(answer, Challenge) for text, answer in answers.items()} == cases
+    why = "Kafka's SCRAM accepts only user names in ASCII"
+    assert answers["n,,n=jörg,r=x"] == Refused(why, "jörg")

@@ -11,7 +11,7 @@ from kcluster.core.signin.exchange import Accepted, Challenge, Refused
 from kcluster.core.signin.keys import InvalidToken, read_keys
 from kcluster.core.signin.oauth import INVALID, OauthExchange
 from kcluster.core.signin.tokens import TokenRules, read_token
-from tests.core.signin import token_cases
+from tests.core.signin import first_messages, token_cases
 from tests.core.signin import token_maker as maker
 
 NOW_S = 1_800_000_000
@@ -115,3 +115,8 @@ def test_a_client_learns_of_a_bad_token_before_the_error() -> None:
 @pytest.mark.parametrize("message", [b"", b"\x01", b"n,,", b"n,,\x01auth=Basic x\x01\x01", b"\xff"])
 def test_other_messages_are_refused(message: bytes) -> None:
     assert isinstance(exchange().answer(message), Refused)
+
+
+def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
+    cases = first_messages.OAUTHBEARER
+    assert {text: exchange().answer(text.encode()) == Challenge(INVALID) for text in cases} == cases
