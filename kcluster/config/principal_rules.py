@@ -3,34 +3,59 @@
     RULE:^CN=(.*?),OU=Dev.*$/$1/L, DEFAULT
 
 The first rule whose pattern matches the whole subject counts. DEFAULT takes the subject as it is.
-`L` and `U` change the result to lower and upper case. Source: `SslPrincipalMapper` of Apache Kafka.
+`L` and `U` change the result to lower and upper case.
+
+A certificate names the user that it names in Kafka, or none: patterns and subjects for which Java
+might give another result are refused. Source: `SslPrincipalMapper` of Apache Kafka.
 """
 
 from __future__ import annotations
 
+import functools
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from kcluster.config.java_patterns import compile_java
+from kcluster.config.values import BLANKS
+
 _RULE: Final = re.compile(
-    r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)|)\s*(,|$)"
+    r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)|)\s*(,|$)", re.ASCII
 )
-_REFERENCE: Final = re.compile(r"\\(.)|\$(\d+)|\$\{(\w+)\}")
-_JAVA_GROUP: Final = re.compile(r"\(\?<(?=[a-zA-Z])")
-"""The begin of a named group, which Python writes as `(?P<`."""
+_REFERENCE: Final = re.compile(r"\\(.)|\$([0-9]+)|\$\{(\w+)\}|\$")
+_LINE_END: Final = re.compile("[\n\r\x85\u2028\u2029]")
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    pattern: re.Pattern[str]
-    replacement: str
-    case: str
+    pattern: re.Pattern[str] | None
+    """None for DEFAULT."""
+    replacement: str = ""
+    case: str = ""
     """`L`, `U` or nothing."""
 
     def apply(self, subject: str) -> str | None:
+        """The user; None when the rule does not match. Raises ValueError when the result could
+        differ from Java's."""
+        if self.pattern is None:
+            return subject
+        if _LINE_END.search(subject):
+            raise ValueError("kcluster applies no mapping rule to a subject with a line end")
+        if r"\b" in self.pattern.pattern and not subject.isascii():
+            # Java 19 has changed which letters count for it (JDK-8264160).
+            raise ValueError(rf"kcluster applies a mapping rule with \b only to ASCII: {subject}")
         if self.pattern.fullmatch(subject) is None:
             return None
-        result = self.pattern.sub(self._replace, subject)
+        # Unlike `re.sub`, Java's `replaceAll` goes on one character after an empty match.
+        result, copied, position = "", 0, 0
+        while position <= len(subject) and (match := self.pattern.search(subject, position)):
+            if not match[0] and subject[match.end() :] >= "\U00010000":
+                # Java would go on between the two halves of that character in UTF-16.
+                raise ValueError("a mapping rule matches nothing before a character above U+FFFF")
+            result += subject[copied : match.start()] + self._replace(match)
+            copied, position = match.end(), match.end() + (not match[0])
+        result += subject[copied:]
         return {"L": result.lower, "U": result.upper}.get(self.case, lambda: result)()
 
     def _replace(self, match: re.Match[str]) -> str:
@@ -42,39 +67,55 @@ class Rule:
                 return match[name] or ""
             # As many digits belong to the number as there are groups; other text stays.
             for end in range(len(digits), 0, -1):
-                if int(digits[:end]) <= self.pattern.groups:
+                if int(digits[:end]) <= match.re.groups:
                     return (match[int(digits[:end])] or "") + digits[end:]
             return str(found[0])
 
         return _REFERENCE.sub(refer, self.replacement)
 
 
-_DEFAULT: Final = Rule(re.compile(r"(?s).*"), r"$0", "")
-
-
-def parse_rules(text: str) -> list[Rule]:
-    """Raises ValueError for an invalid rule."""
+@functools.lru_cache(maxsize=1)
+def parse_rules(text: str) -> Sequence[Rule]:
+    """Raises ValueError for a rule that is invalid, or that kcluster cannot apply as Java does."""
     rules = []
     position = 0
-    text = text.strip()
+    text = text.strip(BLANKS)
     while position < len(text):
         found = _RULE.match(text, position)
         if found is None:
             raise ValueError(f"Invalid rule: {text[position:].strip()}")
         default, pattern, replacement, case, _ = found.groups()
         if default:
-            rules.append(_DEFAULT)
+            rules.append(Rule(None))
         elif pattern is not None:
             try:
-                compiled = re.compile(_JAVA_GROUP.sub("(?P<", pattern))
-            except re.error as error:
-                raise ValueError(f"Invalid pattern {pattern}: {error}") from None
+                compiled = compile_java(pattern)
+            except ValueError as error:
+                raise ValueError(f"Invalid mapping pattern {pattern}: {error}") from None
+            _check_replacement(replacement, compiled)
             rules.append(Rule(compiled, replacement, case))
         position = found.end()
     return rules
 
 
-def user_of(rules: list[Rule], subject: str) -> str:
+def _check_replacement(replacement: str, pattern: re.Pattern[str]) -> None:
+    """Raises ValueError for a `$` that Java fails on. Kafka takes the number of a missing group as
+    text, but does that correctly only once, and only if the pattern has a group."""
+    missing = [
+        found[0]
+        for found in re.finditer(r"\\?\$([1-9])", replacement)
+        if int(found[1]) > pattern.groups
+    ]
+    is_escaped = [each.startswith("\\") for each in missing]
+    is_valid = is_escaped in ([], [False]) if pattern.groups else all(is_escaped)
+    if not is_valid or any(
+        found[0] == "$" or (found[3] and found[3] not in pattern.groupindex)
+        for found in _REFERENCE.finditer(replacement)
+    ):
+        raise ValueError(f"Invalid mapping replacement {replacement}: a $ in it names no group")
+
+
+def user_of(rules: Sequence[Rule], subject: str) -> str:
     """The user that a certificate with this subject names. Raises ValueError when no rule matches,
     and the client then cannot connect."""
     for rule in rules:

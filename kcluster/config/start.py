@@ -14,9 +14,9 @@ import msgspec
 
 from kcluster.config.altering import check_retention
 from kcluster.config.brokers import BROKER_SETTINGS
-from kcluster.config.principal_rules import parse_rules
 from kcluster.config.settings import Settings
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_together
+from kcluster.config.users import users_problem
 from kcluster.errors import ApiError, UsageError
 
 ORDERED: Final = (
@@ -132,11 +132,8 @@ def _take(start: Start, name: str, value: str) -> str:
     if definition.refused and name not in BROKER_ID and not holds:
         return definition.refused
     check_retention(name, parsed)
-    if name == "ssl.principal.mapping.rules":
-        try:
-            parse_rules(parsed)
-        except ValueError as error:
-            return str(error)
+    if why := users_problem(name, parsed):
+        return why
     start.options[name] = parsed
     if definition.no_effect:
         start.no_effect[name] = definition.no_effect

@@ -113,10 +113,11 @@ def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings
 
     # As in Kafka (ChannelBuilders.create), clients that sign in show no certificate.
     client_auth = "none" if arguments.security.mechanisms else settings.text("ssl.client.auth")
-    rules = parse_rules(settings.text("ssl.principal.mapping.rules"))
+    # Stored rules may be invalid. They then refuse certificates, and do not stop the broker.
+    rules = settings.text("ssl.principal.mapping.rules")
     server.encrypt(
         Certificates(Path(arguments.security_dir), client_auth),
-        lambda certificate: user_of(rules, subject_of(certificate)),
+        lambda certificate: user_of(parse_rules(rules), subject_of(certificate)),
     )
 
 

@@ -20,6 +20,7 @@ from pathlib import Path
 
 import msgspec
 
+from kcluster.config.users import stored_warnings
 from kcluster.errors import UsageError
 from kcluster.model import SUPERVISOR
 from kcluster.processes import certificates
@@ -365,7 +366,7 @@ async def _supervise(
     stops.read_lines(more)
     try:
         await starting
-        shown = [*notes(cluster), *workdir.notes]
+        shown = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
         if cluster.security.text:
             shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
         starter.progress(

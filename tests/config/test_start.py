@@ -6,6 +6,8 @@ import pytest
 
 from kcluster.config import Settings
 from kcluster.config.start import kafka_name, read_start
+from kcluster.config.users import stored_warnings
+from tests.config.user_cases import SUPER_USERS
 
 
 def test_a_compose_file_of_a_single_broker_is_understood() -> None:
@@ -100,3 +102,17 @@ def test_names_of_environment_variables_are_converted() -> None:
     assert kafka_name("KAFKA_LOG_RETENTION_HOURS") == "log.retention.hours"
     assert kafka_name("KAFKA_A__B___C") == "a_b-c"
     assert kafka_name("log.retention.hours") == "log.retention.hours"
+
+
+@pytest.mark.parametrize("name", ["super.users", "KAFKA_SUPER_USERS"])
+def test_super_users_need_a_type_as_in_kafka(name: str) -> None:
+    assert {value: not read_start({name: value}).refused for value in SUPER_USERS} == SUPER_USERS
+
+
+def test_stored_values_that_would_be_refused_get_a_warning() -> None:
+    users, rules = stored_warnings(
+        {"super.users": "alice", "ssl.principal.mapping.rules": r"RULE:[\w&&[^b]]/a/"}
+    )
+    assert "write User:alice" in users
+    assert "does not support &&" in rules
+    assert stored_warnings({"super.users": "User:alice", "num.partitions": "2"}) == []

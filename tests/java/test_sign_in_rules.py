@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.config.user_cases import MAPPED, REFUSED, SUPER_USERS, UNSUPPORTED
 from tests.core.signin import first_messages
 from tests.java import tools
 
@@ -40,8 +41,15 @@ def ask(tmp_path_factory: pytest.TempPathFactory) -> Ask:
     [
         ("scram", first_messages.SCRAM),
         ("oauthbearer", first_messages.OAUTHBEARER),
+        ("super.users", SUPER_USERS),
     ],
 )
 def test_kafka_accepts_the_same_texts(ask: Ask, question: str, cases: dict[str, bool]) -> None:
     accepted = [answer == "accepted" for answer in ask((question, text) for text in cases)]
     assert dict(zip(cases, accepted, strict=True)) == cases
+
+
+def test_kafka_maps_each_subject_to_the_same_user(ask: Ask) -> None:
+    users = ask(("rules", rules, subject) for rules, subject, _ in [*MAPPED, *UNSUPPORTED])
+    assert [(*case[:2], user) for case, user in zip(MAPPED, users, strict=False)] == MAPPED
+    assert REFUSED not in users[len(MAPPED) :]

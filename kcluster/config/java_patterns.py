@@ -1,0 +1,118 @@
+"""Translates regular expressions of Java into those of Python.
+
+Only what has the same meaning afterwards is translated, and the rest is refused. The result is for
+texts without line ends, because Java's `.` and `$` know more of them than Python's.
+
+Source: the documentation of `java.util.regex.Pattern`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import Final
+
+_QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
+
+_CHARACTER: Final = r"\\(?:[^a-zA-Z0-9]|[tnrfa]|x[0-9a-fA-F]{2}|u(?![dD][89a-fA-F])[0-9a-fA-F]{4})"
+"""An escape of one character."""
+
+_SAME: Final = re.compile(
+    rf"{_CHARACTER}|\\[dDsSwWAb]|\\[1-9](?![0-9])"
+    r"|\((?!\?)|\(\?(?:[:=!]|<[=!]|[is]*(?:-[is]+)?:|[is]+\))"
+    r"|\{[0-9]+(?:,[0-9]*)?\}|\)(?![*+?]\+|\{[0-9,]*\}\+)|[^\\()\[{]",
+    re.DOTALL,
+)
+"""What both languages write alike. Possessive quantifiers after a group are left out, because
+Python 3.11 gives their groups wrong contents."""
+
+_NAMED: Final = re.compile(r"(\(\?|\\k)<([a-zA-Z][a-zA-Z0-9]*)>")
+_CAPTURING: Final = re.compile(r"\(|\(\?P.*|\\[1-9]")
+"""The start of a capturing group, or a reference to one, after the translation."""
+_LOOKAROUNDS: Final = ("(?=", "(?!", "(?<=", "(?<!")
+_CLASS: Final = re.compile(r"\[(\^?+)(\]?+(?:\\.|[^\\\]])*)\]", re.DOTALL)
+_ONE: Final = rf"{_CHARACTER}|(?!&&)[^\\\[]"
+_MEMBER: Final = re.compile(rf"(\\[dDsSwW])|\\p\{{(\w+)\}}|({_ONE})(?:-({_ONE})|(?!-.))", re.DOTALL)
+"""A member of a character class: a predefined class, a named one, a character or a range."""
+_PROPERTY: Final = re.compile(r"\\p\{\w+\}")
+_CONSTRUCT: Final = re.compile(r"\\[pP]\{\w*\}|\\.|\(\?\w*.?|\)[^+]*\+\+?|&&|.", re.DOTALL)
+
+_POSIX: Final = {
+    "Lower": "a-z", "Upper": "A-Z", "Alpha": "a-zA-Z", "Digit": "0-9", "Alnum": "a-zA-Z0-9",
+    "XDigit": "0-9a-fA-F", "Space": r"\s", "Blank": r" \t", "Punct": r"!-/:-@\[-`{-~",
+    "Graph": "!-~", "Print": " -~", "ASCII": r"\x00-\x7f",
+}  # fmt: skip
+
+
+def compile_java(pattern: str) -> re.Pattern[str]:
+    """Raises ValueError when the pattern is invalid, or cannot be translated."""
+    text = _QUOTED.sub(_unquoted, pattern)
+    text = re.sub(r"^\^(\(\?[is]+\))", r"\1^", text)  # Python takes flags only at the start
+    parts: list[str] = []
+    open_groups: list[int] = []
+    position = 0
+    while position < len(text):
+        part, position = _next_part(text, position)
+        parts.append(part)
+        if _CAPTURING.fullmatch(part) and any(parts[at] in _LOOKAROUNDS for at in open_groups):
+            # Java keeps what such a group has captured in an attempt that failed.
+            raise ValueError("kcluster does not support capturing groups in a lookaround")
+        if part.startswith("(") and not part.endswith(")"):
+            open_groups.append(len(parts) - 1)
+        elif part == ")" and open_groups:
+            group = "".join(parts[open_groups.pop() :])
+            if text.startswith(("*", "+", "{"), position):
+                _check_repeated(group)
+    try:
+        return re.compile("".join(parts), re.ASCII)
+    except (re.error, OverflowError, RecursionError) as error:
+        raise ValueError(getattr(error, "msg", str(error))) from None
+
+
+def _check_repeated(group: str) -> None:
+    """The two languages end a repetition at different places when its group matches nothing."""
+    with contextlib.suppress(re.error, OverflowError):  # the whole pattern is compiled later
+        if re.fullmatch(group, ""):
+            raise ValueError("kcluster does not support repeating a group that can be empty")
+
+
+def _unquoted(found: re.Match[str]) -> str:
+    if found[1] is None:
+        return found[0]
+    return "".join(rf"\x{ord(char):02x}" if char.isascii() else char for char in found[1])
+
+
+def _next_part(text: str, position: int) -> tuple[str, int]:
+    """The translation of what begins at this position, and the position after it."""
+    if found := _SAME.match(text, position):
+        return found[0], found.end()
+    if found := _NAMED.match(text, position):
+        return f"(?P<{found[2]}>" if found[1] == "(?" else f"(?P={found[2]})", found.end()
+    if found := _CLASS.match(text, position):
+        return f"[{found[1]}{_members(found[2])}]", found.end()
+    if found := _PROPERTY.match(text, position):
+        return f"[{_members(found[0])}]", found.end()
+    if text.startswith((r"\z", r"\Z"), position):
+        return r"\Z", position + 2
+    raise _unsupported(text, position)
+
+
+def _members(text: str) -> str:
+    """The translation of what stands between the brackets of a character class."""
+    members = []
+    position = 0
+    while position < len(text):
+        found = _MEMBER.match(text, position)
+        if found is None or (found[2] and found[2] not in _POSIX):
+            raise _unsupported(text, position)
+        predefined, name, *ends = found.groups()
+        characters = (end if len(end) > 1 else re.escape(end) for end in ends if end)
+        members.append(predefined or _POSIX.get(name) or "-".join(characters))
+        position = found.end()
+    return "".join(members)
+
+
+def _unsupported(text: str, position: int) -> ValueError:
+    found = _CONSTRUCT.match(text, position)
+    assert found is not None, "the position is at the end"
+    return ValueError(f"kcluster does not support {found[0]} at this place of a pattern")
