@@ -82,7 +82,9 @@ def _show(kind: str, cluster: str) -> None:
     certificates.check_installed()
     from kcluster.processes.issuing import issue_for_brokers
 
-    issue_for_brokers(directory, certificates.hosts_of(found), kind)
+    issue_for_brokers(
+        directory, certificates.hosts_of(found), kind, addresses=certificates.addresses_of(found)
+    )
     output.tick(f"new connections get {certificates.KINDS[kind]}")
     if kind != "good":
         output.note("to end that: kcluster cert good")

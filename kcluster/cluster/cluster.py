@@ -215,7 +215,10 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         if self.security.mechanisms:
             security.reset_users(image, self.own_admin, self.security_dir)
         if self.security.has_tls:
-            certificates.prepare(self.security_dir, certificates.hosts_of(self._file()))
+            file = self._file()
+            certificates.prepare(
+                self.security_dir, certificates.hosts_of(file), certificates.addresses_of(file)
+            )
         self._forget()
 
     # --- time -----------------------------------------------------------------------------

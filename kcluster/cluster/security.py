@@ -114,7 +114,12 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
     certificates.check_installed()
     from kcluster.processes.issuing import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
 
-    issue_for_brokers(security_dir, certificates.hosts_of(cluster), kind)
+    issue_for_brokers(
+        security_dir,
+        certificates.hosts_of(cluster),
+        kind,
+        addresses=certificates.addresses_of(cluster),
+    )
 
 
 def reset_users(image: ClusterImage, admin: Admin, security_dir: Path) -> None:

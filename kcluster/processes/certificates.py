@@ -106,8 +106,17 @@ def hosts_of(cluster: ClusterFile) -> list[str]:
     return list(found)
 
 
-def prepare(directory: Path, hosts: Sequence[str]) -> None:
-    """Let the brokers of a cluster that starts have a good certificate for these hosts.
+def addresses_of(cluster: ClusterFile) -> list[str]:
+    """The addresses on which the brokers of this cluster listen."""
+    from kcluster.processes.listeners import binds  # noqa: PLC0415 - slows `issuing.py` down
+
+    first = [bind.host for bind in binds(cluster, 0)]
+    return list(dict.fromkeys([*first, *(other.host for other in cluster.listeners)]))
+
+
+def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()) -> None:
+    """Let the brokers of a cluster that starts have a good certificate for these hosts. For
+    `addresses`, see `issuing.issue_for_brokers`.
 
     Nothing happens when they have one, or one of the user's own. Raises UsageError when a
     certificate cannot be made."""
@@ -116,7 +125,7 @@ def prepare(directory: Path, hosts: Sequence[str]) -> None:
         return
     check_installed()
     made = subprocess.run(
-        interpreter.command(ISSUER, str(directory), *hosts),
+        interpreter.command(ISSUER, str(directory), " ".join(addresses), *hosts),
         env=interpreter.environment(),
         stdin=subprocess.DEVNULL,
         capture_output=True,

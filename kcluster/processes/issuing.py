@@ -1,8 +1,8 @@
 """Makes the keys and certificates of a cluster with TLS. `certificates.py` says which there are.
 
 All keys are of the curve P-256, whose handshakes take a third of the processor time that those of
-RSA take. `python -m kcluster.processes.issuing DIRECTORY HOST...` makes a good certificate for the
-brokers.
+RSA take. `python -m kcluster.processes.issuing DIRECTORY "ADDRESS..." HOST...` makes a good
+certificate for brokers that listen on these addresses.
 """
 
 from __future__ import annotations
@@ -10,7 +10,9 @@ from __future__ import annotations
 import contextlib
 import datetime
 import ipaddress
+import socket
 import sys
+import threading
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -38,20 +40,31 @@ CA_DAYS: Final = 7300
 DAYS: Final = 825
 """Apple's systems accept no certificate of a server that is valid for longer."""
 
+LOOKUP_S: Final = 0.1
+"""How long the lookup of this machine's name may take. A slower one leaves the name out."""
+
 _DAY: Final = datetime.timedelta(days=1)
+_REMAINING: Final = (DAYS - 1) * _DAY - datetime.timedelta(seconds=1)
+"""The time until a new certificate ends. It begins a day before it is made, and its last second
+counts, too (RFC 5280, section 4.1.2.5)."""
 
 Issued = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 """A certificate and its private key."""
 
 
-def issue_for_brokers(directory: Path, hosts: Sequence[str], kind: str = "good") -> None:
+def issue_for_brokers(
+    directory: Path, hosts: Sequence[str], kind: str = "good", *, addresses: Sequence[str] = ()
+) -> None:
     """Replace the certificate of the brokers by one of this kind (`certificates.KINDS`). Also makes
-    the CA if there is none."""
-    end = _now() + DAYS * _DAY
+    the CA if there is none. The name of this machine is added to `hosts` if it leads to one of the
+    `addresses` on which brokers listen."""
+    end = _now() + _REMAINING
     if kind == "expired":
         end = _now() - _DAY
     if kind == "wrong-host":
         hosts = [OTHER_HOST]
+    elif addresses and (name := socket.gethostname()) not in hosts and _leads_to(name, addresses):
+        hosts = [*hosts, name]
     ca = _new_ca("another CA") if kind == "other-ca" else _ca(directory)
     san = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kcluster broker")])
@@ -63,6 +76,21 @@ def issue_for_brokers(directory: Path, hosts: Sequence[str], kind: str = "good")
     write_secret(directory / "broker.pem", text + pem + _pem_of(key))
 
 
+def _leads_to(name: str, addresses: Sequence[str]) -> bool:
+    """The lookup runs in a thread, because `getaddrinfo` has no timeout."""
+    found: list[str] = []
+
+    def look_up() -> None:
+        with contextlib.suppress(OSError, UnicodeError):
+            found.extend(str(each[4][0]) for each in socket.getaddrinfo(name, None))
+
+    if name.isascii():  # certificates have no other names
+        thread = threading.Thread(target=look_up, daemon=True)
+        thread.start()
+        thread.join(LOOKUP_S)
+    return any(address in found for address in addresses)
+
+
 def issue_for_client(directory: Path, user: str, path: Path) -> str:
     """Write a certificate and its key to one file, and return its subject. `user` is the whole
     subject, such as `CN=alice,OU=Dev`, or only its common name. Raises ValueError when it can be
@@ -71,7 +99,7 @@ def issue_for_client(directory: Path, user: str, path: Path) -> str:
         name = x509.Name.from_rfc4514_string(user)
     else:
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user)])
-    end = _now() + DAYS * _DAY
+    end = _now() + _REMAINING
     certificate, key = _signed(_ca(directory), name, end, ExtendedKeyUsageOID.CLIENT_AUTH)
     write_secret(path, certificate.public_bytes(Encoding.PEM) + _pem_of(key))
     return subject_of(certificate.public_bytes(Encoding.DER))
@@ -174,4 +202,4 @@ def _now() -> datetime.datetime:
 
 
 if __name__ == "__main__":
-    issue_for_brokers(Path(sys.argv[1]), sys.argv[2:])
+    issue_for_brokers(Path(sys.argv[1]), sys.argv[3:], addresses=sys.argv[2].split())

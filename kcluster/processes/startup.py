@@ -228,7 +228,11 @@ def _claim(up: c.Up) -> Workdir:
         cluster.security = _security(up, cluster)
         if cluster.security.has_tls:
             # This can take long, and another program could take a port that was chosen before it.
-            certificates.prepare(workdir.security_dir, certificates.hosts_of(cluster))
+            certificates.prepare(
+                workdir.security_dir,
+                certificates.hosts_of(cluster),
+                certificates.addresses_of(cluster),
+            )
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
         workdir.set_up_brokers(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
         cluster.supervisor_pid = os.getpid()

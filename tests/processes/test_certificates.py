@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import datetime
 import ipaddress
+import socket
 import stat
+import threading
 from pathlib import Path
 
 import pytest
 from cryptography import x509
 
 from kcluster.errors import UsageError
-from kcluster.processes import certificates, listeners
-from kcluster.processes.issuing import issue_for_brokers
+from kcluster.processes import certificates, issuing, listeners
+from kcluster.processes.issuing import issue_for_brokers, issue_for_client
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.listeners import OtherListener
 
@@ -75,3 +78,41 @@ def test_a_missing_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     with pytest.raises(UsageError, match="cryptography") as error:
         certificates.check(tmp_path)
     assert error.value.hint.endswith("-m pip install cryptography")
+
+
+def test_a_certificate_lasts_at_most_825_days_with_its_first_and_last_second(
+    tmp_path: Path,
+) -> None:
+    issue_for_brokers(tmp_path, ["localhost"])
+    issue_for_client(tmp_path, "alice", tmp_path / "alice.pem")
+    for name in ("broker.pem", "alice.pem"):
+        made = x509.load_pem_x509_certificate((tmp_path / name).read_bytes())
+        assert made.not_valid_after_utc - made.not_valid_before_utc < datetime.timedelta(days=825)
+
+
+@pytest.mark.parametrize(
+    ("address", "hosts"),
+    [("127.0.0.1", ["kafka", "box"]), ("::1", ["kafka", "box"]), ("127.0.1.1", ["kafka"])],
+)
+def test_the_name_of_the_machine_is_added_if_it_leads_to_the_brokers(
+    address: str, hosts: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(issuing, "LOOKUP_S", 30)
+    monkeypatch.setattr(socket, "gethostname", lambda: "box")
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [(0, 0, 0, "", (address, 0))])
+    issue_for_brokers(tmp_path, ["kafka"], addresses=certificates.addresses_of(ClusterFile("c")))
+    assert hosts_in(tmp_path) == hosts
+
+
+def test_a_slow_lookup_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    is_made = threading.Event()
+
+    def look_up(*_: object) -> list[object]:
+        is_made.wait(30)
+        return [(0, 0, 0, "", ("127.0.0.1", 0))]
+
+    monkeypatch.setattr(issuing, "LOOKUP_S", 0)
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    issue_for_brokers(tmp_path, ["kafka"], addresses=["127.0.0.1"])
+    is_made.set()
+    assert hosts_in(tmp_path) == ["kafka"]
