@@ -67,7 +67,7 @@ def run(arguments: ServerArguments) -> int:
     if arguments.security.mechanisms:
         from kcluster.processes.sign_in import require_sign_in  # noqa: PLC0415 - rarely needed
 
-        require_sign_in(core, runtime)
+        require_sign_in(core, runtime, Path(arguments.security_dir))
     server = world.server
     core.status.meter = lambda: (server.meter.read(), len(server.connections))
     core.status.shortages = lambda: find_shortages(server, world.volume())

@@ -251,15 +251,22 @@ def notes(cluster: ClusterFile) -> list[str]:
 def _warnings(cluster: ClusterFile, who: str) -> list[str]:
     """What `who` can do, which is everyone that can connect from other machines or containers."""
     security = cluster.security
-    if security.has_tls and cluster.options.get("ssl.client.auth") == "required":
-        return []
     if not security.mechanisms:
+        # Brokers ask for certificates only where there is no other sign-in.
+        if security.has_tls and cluster.options.get("ssl.client.auth") == "required":
+            return []
         may = "connect to" if security.has_acls else "read and write"
         return [f"{who} can {may} this cluster: there is no authentication"]
+    found = []
+    unsigned = "sasl.oauthbearer.unsigned.tokens.enable"
+    if "OAUTHBEARER" in security.mechanisms and cluster.options.get(unsigned) == "true":
+        found.append(f"{who} can sign in as any user, also as admin: {unsigned} is true")
     readable = [name for name in ("PLAIN", "OAUTHBEARER") if name in security.mechanisms]
     if readable and not security.has_tls:
-        return [f"without --tls, the network can read what clients sign in with by {readable[0]}"]
-    return []
+        found.append(
+            f"without --tls, the network can read what clients sign in with by {readable[0]}"
+        )
+    return found
 
 
 def _is_loopback(host: str) -> bool:

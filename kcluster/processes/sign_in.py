@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
+from pathlib import Path
 from random import SystemRandom
 
 from kcluster.core.broker.broker import BrokerCore
@@ -9,13 +12,37 @@ from kcluster.processes.server import ServerRuntime
 from kcluster.processes.token_keys import SETTING, TokenKeys
 from kcluster.world.slow_work import SlowWork
 
+SECRET_BYTES = 32
 
-def require_sign_in(core: BrokerCore, runtime: ServerRuntime) -> None:
+
+def require_sign_in(core: BrokerCore, runtime: ServerRuntime, security_dir: Path) -> None:
     """Raises UsageError when the file with the keys for tokens cannot be used."""
     has_tokens = "OAUTHBEARER" in core.known.security.mechanisms
     url = core.known.settings.text(SETTING) if has_tokens else ""
+    try:
+        secret = salt_secret(security_dir)
+    except OSError as error:  # the broker also has to start on a full disk
+        runtime.write_log(f"salts for unknown users will change at the next start: {error}")
+        secret = os.urandom(SECRET_BYTES)
     core.require_sign_in(
         SystemRandom(),
         SlowWork(runtime.loop, runtime.post).begin,
         TokenKeys(url, runtime.write_log).read,
+        secret.hex(),
     )
+
+
+def salt_secret(security_dir: Path) -> bytes:
+    """The secret from which all brokers of a cluster make up the salts of unknown users. The first
+    broker that needs it writes it to a file. Raises OSError."""
+    security_dir.mkdir(0o700, exist_ok=True)
+    fd = os.open(security_dir / "salts.key", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        secret = os.read(fd, SECRET_BYTES)
+        if len(secret) < SECRET_BYTES:
+            secret = os.urandom(SECRET_BYTES)
+            os.pwrite(fd, secret, 0)
+        return secret
+    finally:
+        os.close(fd)

@@ -138,6 +138,9 @@ def test_notes_say_who_can_reach_the_cluster_and_how(cluster: ClusterFile, said:
     assert notes(cluster) == said
 
 
+UNSIGNED = {"sasl.oauthbearer.unsigned.tokens.enable": "true"}
+
+
 @pytest.mark.parametrize(
     ("security", "options", "warns"),
     [
@@ -147,6 +150,10 @@ def test_notes_say_who_can_reach_the_cluster_and_how(cluster: ClusterFile, said:
         (Security(mechanisms=("SCRAM-SHA-256",)), {}, ""),
         (Security(has_tls=True, mechanisms=("PLAIN",)), {}, ""),
         (Security(has_tls=True), {"ssl.client.auth": "required"}, ""),
+        (Security(True, ("OAUTHBEARER",)), {}, ""),
+        (Security(True, ("OAUTHBEARER",)), UNSIGNED, "can sign in as any user, also as admin"),
+        (Security(True, ("OAUTHBEARER",)), UNSIGNED | {"ssl.client.auth": "required"}, "as admin"),
+        (Security(True, ("PLAIN",)), UNSIGNED, ""),
     ],
 )
 def test_clients_from_other_machines_are_no_reason_to_warn_when_they_sign_in(

@@ -288,7 +288,11 @@ class BrokerCore:
             route(event, turn)
 
     def require_sign_in(
-        self, random: Random, work: Callable[[Any], None], token_keys: Callable[[], Any]
+        self,
+        random: Random,
+        work: Callable[[Any], None],
+        token_keys: Callable[[], Any],
+        salt_secret: str,
     ) -> None:
         """Serve only TCP clients that have signed in. For the arguments see `SignIns`."""
         from kcluster.core.broker.sign_in import (  # noqa: PLC0415 - most clusters have no sign-in
@@ -298,7 +302,7 @@ class BrokerCore:
 
         self.connections.gate_of = SignIns(
             self.known, self.connections, self.deadlines, random, work, self.admission.serve,
-            token_keys,
+            token_keys, salt_secret,
         ).begin  # fmt: skip
         self._events[CheckEnded] = CheckEnded.ended
 

@@ -99,10 +99,12 @@ class SignIns:
         work: Callable[[CheckEnded], None],
         serve: Callable[[Connection, memoryview, Turn], None],
         token_keys: Callable[[], Sequence[Key]],
+        salt_secret: str,
     ) -> None:
         """`random` must be one that nobody can predict. `work` has a check run in a thread, and
         then posts it as an event. `serve` serves a request. `token_keys` returns the keys that
-        sign tokens."""
+        sign tokens. Salts for unknown users are derived from `salt_secret`, which all brokers share
+        and no client knows."""
         self.known = known
         self.connections = connections
         self.deadlines = deadlines
@@ -110,6 +112,7 @@ class SignIns:
         self.work = work
         self.serve = serve
         self.token_keys = token_keys
+        self._salt_secret = salt_secret
         self.refusals = Refusals()
 
     def begin(self, connection: Connection) -> SignIn:
@@ -121,9 +124,9 @@ class SignIns:
         if mechanism == "OAUTHBEARER":
             return OauthExchange(self._token_rules(), turn.real_ms)
         if mechanism == "PLAIN":
-            return PlainExchange(image.credentials, image.cluster_id)
+            return PlainExchange(image.credentials, self._salt_secret)
         nonce = self.random.randbytes(NONCE_BYTES)
-        return ScramExchange(_SCRAM[mechanism], image.credentials, image.cluster_id, nonce)
+        return ScramExchange(_SCRAM[mechanism], image.credentials, self._salt_secret, nonce)
 
     def _token_rules(self) -> TokenRules:
         settings = self.known.settings

@@ -54,12 +54,12 @@ class GuardedStage(Stage):
         self.slow_work.clear()
 
 
-def stage_of(*mechanisms: str, **settings: str) -> GuardedStage:
+def stage_of(*mechanisms: str, secret: str = "secret", **settings: str) -> GuardedStage:
     """A broker with sign-in, and the users alice and bob. Their passwords are their names."""
     stage = GuardedStage(**settings)
     for member in stage.members.values():
         member.core.known.security = Security(mechanisms=mechanisms or (SHA_256, SHA_512))
-        member.core.require_sign_in(Random(1), stage.slow_work.append, lambda: KEYS)
+        member.core.require_sign_in(Random(1), stage.slow_work.append, lambda: KEYS, secret)
     stage.create([1])
     stage.dictate(*USERS)
     return stage
@@ -417,3 +417,13 @@ def test_the_limit_of_the_size_also_holds_when_a_client_signs_in_again() -> None
     send(stage[1], b"n,,n=alice,r=" + b"x" * 300)
     [failure] = stage[1].traced(SignInFailed)
     assert failure.cause == "its 313 bytes are more than sasl.server.max.receive.size"
+
+
+def test_the_salt_of_an_unknown_user_follows_from_the_secret() -> None:
+    def salt(secret: str) -> bytes:
+        member = stage_of(secret=secret)[1]
+        begin(member)
+        send(member, ScramClient("nobody", "").first())
+        return bytes(member.answer().auth_bytes).split(b",")[1]
+
+    assert salt("one") == salt("one") != salt("another")
