@@ -13,6 +13,7 @@ import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.errors import UsageError
 
 app = typer.Typer()
 
@@ -69,10 +70,24 @@ def env(
     kcluster env --user alice --for java > client.properties
     """
     from kcluster.processes.workdir import data_home, locate
-    from kcluster.supervisor_client.client_settings import client_settings
+    from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
     from kcluster.supervisor_client.find import running_cluster
 
-    found = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
+    try:
+        found = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
+    except UnknownPassword as error:
+        from kcluster.cli.user import exists
+        from kcluster.supervisor_client.passwords import ADMIN
+
+        if not exists(user or ADMIN, cluster):
+            raise
+        raise UsageError(
+            error.what,
+            "the user exists, but kcluster keeps only the passwords that it has set. To keep the"
+            " present one, give it with --password-file",
+            f"kcluster user password {shlex.quote(user or ADMIN)} -c {cluster}",
+            error.exit_code,
+        ) from None
     if client is not None:
         from kcluster.cli import pasted_settings
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -12,7 +13,7 @@ from kcluster.cli import output
 from kcluster.cli.kafka import any_of, refuse, where
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.client_core.credentials import WITH_PASSWORD
-from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
+from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
 from kcluster.supervisor_client import passwords
 from kcluster.supervisor_client.find import recorded_cluster, security_dir
 
@@ -148,6 +149,13 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         )
     else:
         output.note("no users; add one with kcluster user add NAME")
+
+
+def exists(name: str, cluster: str) -> bool:
+    """Whether the running cluster has this user. False when no broker answers."""
+    with contextlib.suppress(KclusterError), any_of(cluster) as (broker, _, _):
+        return name in _users(broker)
+    return False
 
 
 def _security_dir(cluster: str) -> Path:

@@ -142,6 +142,10 @@ def _quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
+class UnknownPassword(UsageError):
+    """The directory of the cluster has no password for a user, who may exist all the same."""
+
+
 def certificate_file(security_dir: Path, user: str) -> Path:
     """Where `kcluster cert client USER` writes the certificate and the key of a client."""
     return security_dir / "clients" / f"{quote(user, safe='=,')}.pem"
@@ -202,9 +206,10 @@ def _known_password(security_dir: Path, user: str, cluster: str) -> str:
                 f"--user {shlex.quote(near[0])}",
                 EXIT_UNKNOWN,
             )
-        raise UsageError(
+        raise UnknownPassword(
             f"the password of user {user} is not known here",
-            "only those that kcluster has made or was given are kept in the cluster's directory",
+            "only those that kcluster has made or was given are kept in the cluster's directory."
+            " If another program has made the user, `kcluster user password` gives it a new one",
             f"kcluster user add {shlex.quote(user)} -c {cluster}",
             EXIT_UNKNOWN,
         )

@@ -165,7 +165,15 @@ def test_other_programs_manage_users_too(guarded: LiveCluster) -> None:
     [found] = described.scram_credential_infos
     assert (found.mechanism, found.iterations) == (ScramMechanism.SCRAM_SHA_256, 8192)
     assert listed()["carol"] == {"mechanisms": ["SCRAM-SHA-256"], "password_file": None}
+    for user, advice in (("carol", "user password carol -c"), ("dave", "user add dave -c")):
+        assert advice in kcluster("env", "--user", user, "-c", "sign-in").stderr
     ok("user", "rm", "carol", "-c", "sign-in")
+
+
+def test_adding_a_name_that_scram_refuses_gives_a_warning(guarded: LiveCluster) -> None:
+    done = kcluster("user", "add", "jörg", "-c", "sign-in")
+    assert (done.returncode, "can sign in only with PLAIN" in done.stderr) == (0, True)
+    ok("user", "rm", "jörg", "-c", "sign-in")
 
 
 def test_failures_are_events_without_the_password(guarded: LiveCluster) -> None:
