@@ -25,6 +25,7 @@ from kcluster.client import jaas, key_stores
 from kcluster.client.driver import LOGGER
 from kcluster.client.security import PEM, TLS_VERSIONS, ClientSecurity
 from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
+from kcluster.config.values import BLANKS
 from kcluster.errors import EXIT_USAGE, UsageError
 
 FILE_BYTES_MAX: Final = 1 << 20
@@ -183,10 +184,6 @@ def _warn(place: str, why: str) -> None:
 # --- Kafka's settings -----------------------------------------------------------------------------
 
 
-_BLANKS: Final = "".join(map(chr, range(33)))
-"""Kafka removes these around each value, also around a password."""
-
-
 def security(given: Mapping[str, str], place: str) -> ClientSecurity:
     """What these settings say. `place`: the file's name for error messages."""
 
@@ -194,7 +191,8 @@ def security(given: Mapping[str, str], place: str) -> ClientSecurity:
         raise UsageError(f"{place}: {name} cannot be followed", why, hint, EXIT_USAGE)
 
     warn = cache(partial(_warn, place))  # It gives each reason once.
-    given = {name: value.strip(_BLANKS) for name, value in given.items()}
+    # Kafka removes blanks around each value, also around a password.
+    given = {name: value.strip(BLANKS) for name, value in given.items()}
     protocol = given.get("security.protocol", PROTOCOLS[0]).upper()
     if protocol not in PROTOCOLS:
         refuse("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")

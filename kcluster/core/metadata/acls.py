@@ -148,7 +148,12 @@ class Authorizer:
     def __init__(self, super_users: str, allows_without_acls: bool) -> None:
         """`super_users` is the value of the setting `super.users`: principals, separated by `;`."""
         principals = {each.strip() for each in super_users.split(";")}
-        self._super_users = {each.removeprefix(USER_PREFIX) for each in principals if each}
+        # A principal of another type names no user. Old directories may have names without a type.
+        self._super_users = {
+            each.removeprefix(USER_PREFIX)
+            for each in principals
+            if each.startswith(USER_PREFIX) or (each and ":" not in each)
+        }
         self._super_users.add(ADMIN)
         self._allows_without_acls = allows_without_acls
         self._decided: dict[tuple[Client, Operation, Resource, str], bool] = {}

@@ -183,6 +183,12 @@ def test_a_filter_matches_by_pattern() -> None:
     }
 
 
+def test_only_principals_of_the_type_user_are_super_users() -> None:
+    authorizer = Authorizer("User:a:b; bob; Group:team", False)
+    users = ["a:b", "bob", "Group:team", "team"]
+    assert [authorizer.is_super_user(each) for each in users] == [True, True, False, False]
+
+
 HOSTS = [
     # The client's address, the host of the ACL, whether Kafka matches it, whether an allow does.
     ("::1", "0:0:0:0:0:0:0:1", True, True),
