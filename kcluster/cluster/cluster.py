@@ -22,6 +22,7 @@ from kcluster.config.start import checked_start
 from kcluster.config.values import texts
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
 from kcluster.forks import watch
+from kcluster.model import counted
 from kcluster.processes import certificates
 from kcluster.processes.launch import Launch
 from kcluster.processes.snapshot_files import list_snapshots
@@ -185,9 +186,10 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         replicas: int | None = None,
     ) -> Topic:
         """The topic of this name, which is created if it does not exist. `config` has its configs
-        by Kafka's names.
+        by Kafka's names; they are also set for a topic that exists.
 
-        Raises UsageError when it exists with another number of partitions."""
+        Raises UsageError when it exists with another number of partitions or replicas, and ApiError
+        for a config that is not valid."""
         try:
             created = self.own_admin.create_topic(
                 name, partitions or -1, replicas or -1, texts(config)
@@ -199,6 +201,12 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         [found] = self.own_admin.topics([name])
         if partitions not in (None, len(found.partitions)):
             raise self._topic_exists(name, len(found.partitions))
+        present = len(found.partitions[0].replicas)
+        if replicas not in (None, -1, 0, present):
+            why = f"it has {counted(present, 'replica')}"
+            raise UsageError(f"topic {name} exists", why, exit_code=2)
+        if config:
+            self.own_admin.alter_configs(name, texts(config))
         return Topic(self, name, len(found.partitions))
 
     def _topic_exists(self, name: str, partitions: int) -> UsageError:

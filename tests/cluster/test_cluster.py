@@ -16,7 +16,7 @@ import pytest
 from kcluster import AsyncCluster, Cluster
 from kcluster.client import Producer
 from kcluster.cluster import ClusterTimeout
-from kcluster.errors import ArgumentError, UsageError
+from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.world import process_table
 from tests.commands import kcluster
 
@@ -31,6 +31,17 @@ def test_a_topic_returns_its_records_in_the_order_of_their_timestamps(cluster: C
     assert cluster.topic("orders").partitions == 3
     with pytest.raises(UsageError, match="topic orders exists"):
         cluster.topic("orders", partitions=4)
+
+
+def test_the_arguments_also_count_for_a_topic_that_exists(cluster: Cluster) -> None:
+    cluster.topic("orders", replicas=2)
+    cluster.topic("orders", config={"retention.ms": 5}, replicas=2)
+    configs = {each.name: each.value for each in cluster.own_admin.configs("orders")}
+    assert configs["retention.ms"] == "5"
+    with pytest.raises(ApiError, match=r"retenton\.ms"):
+        cluster.topic("orders", config={"retenton.ms": 5})
+    with pytest.raises(UsageError, match="topic orders exists"):
+        cluster.topic("orders", replicas=3)
 
 
 def test_too_few_records_are_reported_with_those_that_exist(cluster: Cluster) -> None:
