@@ -51,3 +51,13 @@ def test_tools_that_measure_the_tests_do_not_measure_the_servers(
     )  # fmt: skip
     monkeypatch.setattr(os, "environ", needed | dict.fromkeys(others, "1"))
     assert interpreter.environment() == needed
+
+
+def test_commands_do_not_trace_their_memory_and_leave_the_variable_to_programs() -> None:
+    code = (
+        "import os, _tracemalloc as traced; from kcluster.cli import main;"
+        "main.run = lambda _: print(traced.is_tracing(), os.environ['PYTHONTRACEMALLOC']) or 0;"
+        "main.main()"
+    )
+    environment = os.environ | {"PYTHONTRACEMALLOC": "25"}
+    assert subprocess.check_output([sys.executable, "-c", code], env=environment) == b"False 25\n"

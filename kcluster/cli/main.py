@@ -84,6 +84,10 @@ def main() -> None:
     than most commands. Only the standard streams are still open then, and they are flushed here.
     """
     gc.disable()  # imports create no garbage, so that collections would only cost time
+    if os.environ.get("PYTHONTRACEMALLOC"):
+        # The variable is meant for the user's program, which still gets it. Here it would make
+        # imports twenty times slower.
+        importlib.import_module("_tracemalloc").stop()
     # Python has no object for a stream that the caller has closed, as with `>&-`.
     sys.stdout = sys.stdout or open(os.devnull, "w")  # noqa: PTH123, SIM115 - open until the end
     sys.stderr = sys.stderr or open(os.devnull, "w")  # noqa: PTH123, SIM115
@@ -225,6 +229,10 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
         return suggest.unknown_command(arguments, commands)
     if option:
         found = suggest.unknown_option(option, arguments, context.command, commands)
+        if found is not None:
+            return found
+    elif message.startswith("Got unexpected extra argument"):
+        found = suggest.extra_argument(arguments, commands)
         if found is not None:
             return found
     path = context.command_path if context is not None else "kcluster"

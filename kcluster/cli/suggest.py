@@ -6,6 +6,7 @@ similar spelling:
     kcluster kill 2            ->  kcluster kill-broker 2
     kcluster topic lst         ->  kcluster topic ls
     kcluster status --wach     ->  kcluster status --watch
+    kcluster down other        ->  kcluster down -c other
 
 Each suggestion can be run as it is printed. If options have to be left out, or nothing was named, a
 command that deletes data is not suggested, but its help.
@@ -14,6 +15,7 @@ command that deletes data is not suggested, but its help.
 from __future__ import annotations
 
 import difflib
+import itertools
 import re
 import shlex
 from collections.abc import Callable, Iterator, Sequence
@@ -173,7 +175,7 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
             yield from _meant([*target.split()[:-1], *rest], tail, known)
             return
-        if rest and all(re.fullmatch(r"(broker-)?\d+(,\d+)*", word) for word in rest):
+        if _are_brokers(rest):
             target = BROKER_COMMANDS.get(target, target)
         yield Meant(target.split(), rest, tail)
         if count == 1:  # `describe orders`
@@ -186,6 +188,10 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
         yield Meant(similar, below[1:], tail)
     elif group:
         yield Meant([*group, "describe"], below, tail)
+
+
+def _are_brokers(words: Words) -> bool:
+    return bool(words) and all(re.fullmatch(r"(broker-)?\d+(,\d+)*", word) for word in words)
 
 
 def _similar(word: str, group: Words, command: Any) -> Words:
@@ -214,15 +220,49 @@ def _script(typed: Words, tail: Words) -> Meant | None:
     target = actions[action].split()
     if target == ["group", "reset"] and "--execute" not in tail:
         tail = [*tail, "--dry-run"]  # Kafka's script changes nothing without --execute
-    tail = [word for word in tail if word not in actions]
+    return _with_arguments(target, [word for word in tail if word not in actions])
+
+
+def _positions(name: Words) -> tuple[str, ...]:
+    """The options of other tools whose value is an argument of this command."""
+    return POSITIONS.get(name[0], ()) if name and name[-1] != "ls" else ()
+
+
+def _with_arguments(name: Words, tail: Words) -> Meant:
+    """The command line in which the values of options such as `--topic` have become arguments."""
+    positions = _positions(name)
     rest: Words = []
-    positions = POSITIONS.get(target[0], ()) if target[-1] != "ls" else ()
-    for flag in (*LEFT_OUT, *positions):
-        if flag in tail[:-1]:
-            at = tail.index(flag)
-            rest += [tail[at + 1]] if flag in positions else []
-            del tail[at : at + 2]
-    return Meant(target, rest, tail)
+    others: Words = []
+    words = iter(tail)
+    for word in words:
+        flag, equals, value = word.partition("=")
+        if flag in positions:
+            rest += [value] if equals else itertools.islice(words, 1)
+        elif flag not in LEFT_OUT:
+            others.append(word)
+        elif not equals:
+            next(words, "")
+    return Meant(name, rest, others)
+
+
+def extra_argument(arguments: Sequence[str], commands: Callable[[], Any]) -> UsageError | None:
+    """The error for an argument that may be the name of a cluster, or the id of a broker, as in
+    `down other` and `down 2`. None when it is neither."""
+    known = Commands(commands())
+    command, name, rest = known.find(list(arguments))
+    if any(param.param_type_name == "argument" for param in command.params):
+        return None
+    what = f"{' '.join(name)} takes no argument"
+    other = BROKER_COMMANDS.get(name[0])
+    if other is not None and _are_brokers(rest[:1]):
+        line = known.suggested([Meant([other], rest[:1], rest[1:])])
+        return _refusal(what, f"the command for a broker is called {other!r}", line)
+    if {"-c", "--cluster"}.isdisjoint(rest):
+        for at, word in enumerate(rest):
+            line = [*name, *rest[:at], "-c", *rest[at:]]
+            if word[:1].isalpha() and known.accepts(line):
+                return _refusal(what, "the name of a cluster follows -c", line)
+    return None
 
 
 # --- options ----------------------------------------------------------------------------------
@@ -235,13 +275,20 @@ def unknown_option(
     if option in LOGIN:
         why = "this command uses connections of the cluster's owner, who needs no login"
         return _refusal(f"there is no option {option!r}", why, _without_login(arguments, command))
+    known = Commands(commands())
+    _, name, rest = known.find(list(arguments))
+    if option in _positions(name):
+        line = known.suggested([_with_arguments(name, rest)])
+        return _refusal(f"there is no option {option!r}", "the name is an argument here", line)
     own_name = _own_name(option, command)
     if own_name is None:
         return None
-    known = Commands(commands())
     line = renamed(list(arguments), command)
     if not known.accepts(line):
-        line = [*known.find(line).name, "--help"]
+        _, names, options = _with_arguments(name, rest)
+        line = [*name, *names, *renamed(options, command)]
+    if not known.accepts(line):
+        line = [*name, "--help"]
     called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
     return _refusal(f"there is no option {option!r}", called, line)
 

@@ -102,6 +102,18 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
         ("kafka-transactions describe --transactional-id billing", "transaction describe billing"),
         ("consume orders --from-beginning", "consume orders --from start"),
         ("produce orders --bootstrap-server h:1", "produce orders --bootstrap h:1"),
+        ("consume --topic orders --from-beginning", "consume orders --from start"),
+        ("consume --from-beginning --topic=orders", "consume orders --from start"),
+        ("produce -t orders hello", "produce orders hello"),
+        ("topic create --topic orders --partitions 3", "topic create orders --partitions 3"),
+        ("group describe --group billing", "group describe billing"),
+        ("topic delete --topic", "topic delete --help"),
+        # The name of a cluster, or the id of a broker, as an argument
+        ("down other", "down -c other"),
+        ("status -o json other", "status -o json -c other"),
+        ("topic ls other", "topic ls -c other"),
+        ("down 2", "stop-broker 2"),
+        ("down other -c dev", "down --help"),
         # rpk
         ("rpk topic create orders -p 3", "topic create orders -p 3"),
         ("topic consume orders -n 3", "consume orders -n 3"),
