@@ -24,7 +24,6 @@ from kcluster.processes.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import (
     connect,
     data_home,
-    data_missing,
     holder,
     is_data_missing,
     list_clusters,
@@ -151,14 +150,28 @@ def purge(
 
 
 @app.command()
-def forget(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+def forget(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    missing: Annotated[
+        bool, typer.Option("--missing", help="Forget all clusters whose directory is not there.")
+    ] = False,
+) -> None:
     """Remove a cluster from the list, and keep its data.
 
     Use it for a cluster that was started with --dir, when its directory has been moved or deleted.
 
     \b
     kcluster forget -c dev
+    kcluster forget --missing
     """
+    if missing:
+        names = [name for name, _ in list_recorded() if is_data_missing(name)]
+        for name in names:
+            output.tick(f"cluster {name} is no longer listed; it was in {locate(name)}")
+            forget_link(name)
+        if not names:
+            output.note("no directory of a cluster is missing")
+        return
     directory = locate(cluster)
     if not is_data_missing(cluster):
         directory, _ = recorded_cluster(cluster)
@@ -190,6 +203,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     """
     rows = []
     problems: list[UsageError] = []
+    missing = []
     for name, directory in list_recorded():
         state, known = "away", None
         try:
@@ -203,7 +217,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
                     state = "hangs"
                     problems.append(silent(name, pid))
             elif is_data_missing(name):
-                problems.append(data_missing(name))
+                missing.append(name)
         except UsageError as damaged:
             state = "damaged"
             problems.append(damaged)
@@ -228,6 +242,9 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         output.note("no clusters; start one with kcluster up")
     for problem in problems:
         output.error(problem)
+    if missing:
+        names = ", ".join(missing)
+        output.note(f"the data of {names} is not there; if it is lost: kcluster forget --missing")
 
 
 @app.command()

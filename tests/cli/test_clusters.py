@@ -54,8 +54,8 @@ def test_a_cluster_whose_directory_is_missing_is_listed_and_reported_by_every_co
     assert found["dev"] == {
         "name": "dev", "state": "away", "brokers": None, "bootstrap": None, "directory": str(disk),
     }  # fmt: skip
+    assert errors == "the data of dev is not there; if it is lost: kcluster forget --missing\n"
     says = f"its data in {disk} is not there"
-    assert says in errors
     for line in ("status", "down", "down --force", "purge --confirm dev", "kill-broker 1",
                  "verify", "events", "logs", "why orders-0", "segments"):  # fmt: skip
         code, _, errors = run(line, capsys)
@@ -63,6 +63,19 @@ def test_a_cluster_whose_directory_is_missing_is_listed_and_reported_by_every_co
         assert says in errors
         assert errors.splitlines()[-1] == "try: kcluster forget -c dev"
     assert (tmp_path / "unmounted" / "broker-1").is_dir()
+
+
+def test_all_clusters_whose_directory_was_deleted_take_one_line_and_one_command(
+    tmp_path: Path, capsys: Output
+) -> None:
+    stopped("kept", tmp_path / "kept")
+    for name in ("one", "two"):
+        shutil.rmtree(stopped(name, tmp_path / name))
+    [line] = run("ls", capsys)[2].splitlines()
+    assert "one, two" in line
+    assert run(line.rpartition(": kcluster ")[2], capsys)[0] == 0
+    _, text, errors = run("ls -o json", capsys)
+    assert ([each["name"] for each in json.loads(text)["clusters"]], errors) == (["kept"], "")
 
 
 def test_forget_deletes_nothing_and_says_how_to_use_the_data_again(
