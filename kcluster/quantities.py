@@ -2,7 +2,7 @@
 
 counts      1000   1_000   1k   1.5M                k, M, G, T are thousands
 sizes       65536  64k     64KB  64KiB  1.5G        k, M, G, T are 1024 each
-durations   5s     500ms   1.5h  1m30s  2d          without a unit: seconds
+durations   5s     500ms   1.5h  1m30s  2d  1w      without a unit: seconds
 """
 
 from __future__ import annotations
@@ -19,9 +19,13 @@ _DIGITS: Final = r"(?:[0-9]+(?:_[0-9]+)*(?:\.[0-9]*)?|\.[0-9]+)(?:e\+?[0-9]{1,3}
 _NUMBER: Final = re.compile(rf"([+-]?)({_DIGITS}) ?([kmgt]?)(i?b?)", re.IGNORECASE)
 _PART: Final = re.compile(rf"({_DIGITS}) ?([a-z]*) *", re.IGNORECASE)
 _MS: Final = {
-    "ms": 1, "": 1000, "s": 1000, "sec": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000,
-    "d": 86_400_000,
-}  # fmt: skip
+    name: factor
+    for factor, names in (
+        (1, "ms"), (1000, "s sec second seconds"), (60_000, "m min minute minutes"),
+        (3_600_000, "h hour hours"), (86_400_000, "d day days"), (604_800_000, "w week weeks"),
+    )
+    for name in names.split()
+} | {"": 1000}  # fmt: skip
 
 
 def number(text: str, *, is_size: bool = False) -> int | float:
@@ -78,7 +82,7 @@ def percentage(text: str, what: str, example: str) -> float:
 
 
 def milliseconds(text: str) -> int:
-    """Read a duration: 500ms, 5s, 1m30s, 2h, 7d, or a number of seconds. UsageError otherwise."""
+    """Read a duration: 500ms, 5s, 1m30s, 7d, 1w, or a number of seconds. UsageError otherwise."""
     given, at, found = text.strip(), 0, 0.0
     while at < len(given) or not given:
         part = _PART.match(given, at)
@@ -87,7 +91,7 @@ def milliseconds(text: str) -> int:
         is_bare = part is not None and not part[2] and part.end() - at < len(given)
         if part is None or factor is None or is_bare:
             raise UsageError(
-                f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s or 2h", "5s", 2
+                f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w", "5s", 2
             )
         found += float(part[1].replace("_", "")) * factor
         at = part.end()

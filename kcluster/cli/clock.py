@@ -36,7 +36,7 @@ So you need not wait until records, offsets or transactions expire.
 
 @app.command()
 def advance(
-    by: Annotated[str, typer.Argument(metavar="TIME", help="How far, such as 15m or 7d.")],
+    by: Annotated[str, typer.Argument(metavar="TIME", help="How far, such as 15m, 7d or 1w.")],
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Annotated[
         str, typer.Option(metavar="TIME", help="Longest time to wait for what is due.")
@@ -57,6 +57,9 @@ def advance(
 
     with connect(cluster) as control:
         done = control.advance_clock(c.AdvanceClock(milliseconds(by), milliseconds(timeout)))
+    if not by.strip()[-1].isalpha() and milliseconds(by):
+        number = by.strip()
+        output.note(f"moved by {number} second{'' if number == '1' else 's'}; for days: {number}d")
     now_ms = time.time_ns() // 1_000_000 + done.ahead_ms
     happened = _happened(done.events)
     if output_format is Format.JSON:

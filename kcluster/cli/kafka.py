@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -106,6 +106,14 @@ def ranges(partitions: Sequence[TopicPartition]) -> str:
         parts = (f"{first}" if first == last else f"{first}-{last}" for first, last in runs)
         texts.append(f"{topic} {','.join(parts)}")
     return "; ".join(texts)
+
+
+def deleted_unread(counts: Mapping[TopicPartition, int]) -> str:
+    """The sentence about records that retention or `topic trim` has taken from a reader."""
+    total = sum(counts.values())
+    were, they = ("was", "it") if total == 1 else ("were", "they")
+    text = f"{counted(total, 'record')} {were} deleted before {they} {were} read"
+    return f"{text}: {ranges(list(counts))}"
 
 
 def metadata(broker: KafkaConnection, names: list[str] | None) -> Any:

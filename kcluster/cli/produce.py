@@ -151,6 +151,8 @@ def produce(
 ) -> None:
     """Write records to a topic.
 
+    A topic that does not exist is created, unless the cluster forbids that.
+
     \b
     kcluster produce orders hello -k greeting
     kcluster produce orders --rate 100 < lines.txt
@@ -184,6 +186,8 @@ def produce(
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)) as producer,
     ):
+        is_new = f"topic {topic} did not exist, and was created; see kcluster topic ls{at}"
+        producer._on_created(lambda _: output.note(is_new))
         sender = Sender(producer, settings, topic, at, rate)
 
         def lines() -> Iterator[bytes]:

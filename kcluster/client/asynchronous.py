@@ -243,7 +243,7 @@ class AsyncConsumer(ConsumerCalls, AsyncRunner):
     async def read_to_end(self) -> AsyncIterator[Consumed]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         while not self.is_at_end:
-            for consumed in await self.poll():
+            for consumed in await self.poll(stops_at_end=True):
                 yield consumed
 
     async def close(self) -> None:

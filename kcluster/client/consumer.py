@@ -152,7 +152,7 @@ class Consumer(ConsumerCalls, BlockingRunner):
     def read_to_end(self) -> Iterator[Consumed]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         while not self.is_at_end:
-            yield from self.poll()
+            yield from self.poll(stops_at_end=True)
 
     def close(self) -> None:
         """Commit what has been processed, leave the group and close the connections."""

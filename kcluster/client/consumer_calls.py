@@ -169,6 +169,14 @@ class ConsumerCalls:
                 return self._core.group.is_at_end()
             return not self._core.reader.has_records and self._core.reader.is_at_end()
 
+    def take_deleted(self) -> dict[TopicPartition, int]:
+        """How many records of each partition were skipped since the last call, because they were
+        deleted before this consumer or its group had read them. Gaps between offsets count, too."""
+        with self._using():
+            reader = self._core.reader
+            deleted, reader.deleted = reader.deleted, {}
+            return deleted
+
     # --- progress, rebalances
 
     @checked
@@ -223,8 +231,11 @@ class ConsumerCalls:
 
     # --- waiting
 
-    def _poll(self, timeout_ms: float = 500, limit: int | None = None) -> Waiting[list[Consumed]]:
-        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
+    def _poll(
+        self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
+    ) -> Waiting[list[Consumed]]:
+        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
+        `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
@@ -249,7 +260,7 @@ class ConsumerCalls:
                 return taken
             if (problem := core.problem) is not None:
                 raise problem
-            if deadline.is_over:
+            if deadline.is_over or (stops_at_end and self.is_at_end):
                 return []
             if group is not None:
                 group.polled(self._now_ms())

@@ -102,6 +102,10 @@ class Producer(ProducerCalls, BlockingRunner):
         self._since_step = 0
         self._sent_offsets = []
 
+    def _on_created(self, call: Callable[[str], None]) -> None:
+        """Have this function called with the name of each topic that this producer creates."""
+        self._core.exchange.on_created = call
+
     def _open(self, transport: Transport) -> None:
         if self._is_copy:
             self._core.disown()

@@ -53,6 +53,9 @@ class ConsumerCore:
         self.problems: list[tuple[TopicPartition | None, ApiError]] = []
         """Partitions that cannot be read, and why. The caller removes them. The partition is None
         for a topic that does not exist."""
+        self.deleted: dict[TopicPartition, int] = {}
+        """The number of offsets that were skipped because the log begins after the position. The
+        caller removes them."""
         self.on_diverged: Callable[[TopicPartition], None] = lambda tp: None
         """Called when the position of a partition went back, because its log now has other records
         than those that were read."""
@@ -380,6 +383,9 @@ class ConsumerCore:
         state.lookup[timestamp] = answer.offset
         if problem := state.place():
             self._give_up(state, ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, problem))
+        if state.start.place is Place.NEAREST and state.position > state.start.value:
+            skipped = state.position - state.start.value
+            self.deleted[state.tp] = self.deleted.get(state.tp, 0) + skipped
         if state.begin_offset < 0:
             state.begin_offset = state.position
 

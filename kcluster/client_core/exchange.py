@@ -97,6 +97,10 @@ class Exchange(PendingRequests):
         self.topics: dict[str, TopicView] = {}
         self.on_metadata: Callable[[int], None] = lambda now_ms: None
         """Called with now_ms after every Metadata response."""
+        self.on_created: Callable[[str], None] | None = None
+        """Called with the name of a topic that exists now, and did not at first. With it, a topic
+        is created only after a response has said that it is missing, which takes a second request:
+        otherwise our brokers would answer as if it had existed before."""
         self._creates_topics = creates_topics
         self._turn = 0
         self._refreshing = False
@@ -280,7 +284,10 @@ class Exchange(PendingRequests):
                 topics=[MetadataRequestTopic(name=name) for name in sorted(self.topics)],
                 # A regular refresh must not create a topic again that was deleted on purpose.
                 allow_auto_topic_creation=self._creates_topics
-                and any(view.error for view in self.topics.values()),
+                and any(
+                    view.missing_since_ms is not None if self.on_created else view.error
+                    for view in self.topics.values()
+                ),
             ),
             METADATA_VERSION,
             MetadataResponse,
@@ -353,6 +360,8 @@ class Exchange(PendingRequests):
                     view.missing_since_ms = now_ms
                 faults_ms.append(view.missing_since_ms)
                 continue
+            if self.on_created and view.partitions_at_first == 0 and not view.leaders:
+                self.on_created(topic.name or "")
             view.missing_since_ms = None
             if view.topic_id != topic.topic_id:
                 # The topic was deleted and created again, so its leader epochs begin again at 0.

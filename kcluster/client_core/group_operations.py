@@ -334,6 +334,7 @@ def _rows(
         at, owner = committed.get(tp), owners.get(tp)
         start = starts[tp].offset if tp in starts else None
         end = ends[tp].offset if tp in ends else None
+        deleted = 0 if at is None or start is None else max(0, start - at)
         rows.append(
             r.GroupOffset(
                 tp.topic,
@@ -341,10 +342,11 @@ def _rows(
                 at,
                 start,
                 end,
-                None if at is None or end is None else max(0, end - at),
+                None if at is None or end is None else max(0, end - at - deleted),
                 owner.member if owner is not None else None,
                 owner.host if owner is not None else None,
                 owner.client_id if owner is not None else None,
+                deleted,
             )
         )
     return rows

@@ -122,11 +122,14 @@ class GroupOffset(msgspec.Struct, frozen=True):
     """None, like `log_end`, when the partition has no leader or its topic was deleted."""
     log_end: int | None
     lag: int | None
+    """How many records the group can still read."""
     member: str | None
     """Id of the member that the partition is assigned to. This and the following fields are None
     when there is none."""
     host: str | None
     client_id: str | None
+    deleted: int = 0
+    """How many records were deleted that the group has not read. They do not count as lag."""
 
 
 class Group(msgspec.Struct, frozen=True):

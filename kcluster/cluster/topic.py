@@ -78,7 +78,7 @@ class Topic(OfOneProcess):
         with self._cluster.consumer(patience=PATIENCE) as consumer:
             consumer.assign(self.name, None, From(Place.START))
             while not consumer.is_at_end or len(found) < (count or 0):
-                found += consumer.poll(POLL_MS)
+                found += consumer.poll(POLL_MS, stops_at_end=len(found) >= (count or 0))
                 if clock.monotonic() > deadline:
                     raise self._too_few(found, count, timeout)
         return sorted(found, key=lambda record: (record.timestamp, record.tp, record.offset))

@@ -24,10 +24,13 @@ class Full:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
 
-    def poll(self, timeout_ms: int, limit: int | None) -> list[int]:
+    def poll(self, timeout_ms: int, limit: int | None, **_: bool) -> list[int]:
         assert limit is not None
         self._clock.now += 0.001 if limit else timeout_ms / 1000
         return [0] * min(limit, 500)
+
+    def take_deleted(self) -> dict[object, int]:
+        return {}
 
 
 @pytest.mark.parametrize("rate", [0.5, 3, 1_000, 20_000])

@@ -184,7 +184,7 @@ def test_times_are_read_with_their_units() -> None:
     assert [milliseconds(text) for text in ("500ms", "5s", "2m", "1h", "1.5", "0")] == [
         500, 5000, 120_000, 3_600_000, 1500, 0,
     ]  # fmt: skip
-    for text in ("", "s", "-1s", "nan", "inf", "5 minutes"):
+    for text in ("", "s", "-1s", "nan", "inf", "5 months"):
         with pytest.raises(UsageError):
             milliseconds(text)
 

@@ -116,6 +116,26 @@ def test_the_command_lists_what_has_happened(cluster: Cluster) -> None:
     assert 0 <= now["now_ms"] - ahead_ms - time.time() * 1000 + 10_000 < 10_000
 
 
+def test_a_time_without_a_unit_is_explained(cluster: Cluster) -> None:
+    done = commands.kcluster("clock", "advance", "7", "-c", cluster.name)
+    assert "moved by 7 seconds; for days: 7d" in done.stderr
+
+
+def test_records_that_expire_unread_are_reported_and_are_no_lag(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", config={"retention.ms": DAY_MS})
+    for value in "abc":
+        orders.send(value)
+    cluster.own_admin.commit("billing", {TopicPartition("orders", 0): 1})
+    cluster.advance(days=2)
+    orders.send("new")
+    [row] = cluster.own_admin.describe_groups(["billing"])[0].partitions
+    assert (row.lag, row.deleted) == (1, 2)
+    gone = "2 records were deleted before they were read: orders 0"
+    assert gone in commands.kcluster("group", "describe", "billing", "-c", cluster.name).stderr
+    done = commands.kcluster("consume", "orders", "-g", "billing", "-e", "-c", cluster.name)
+    assert (done.stdout, gone in done.stderr) == ("new\n", True)
+
+
 def test_a_log_is_compacted_after_a_day(cluster: Cluster) -> None:
     config = {"cleanup.policy": "compact", "min.compaction.lag.ms": DAY_MS, "segment.ms": DAY_MS}
     visits = cluster.topic("visits", config=config)

@@ -55,6 +55,11 @@ def test_records_go_round_through_json(cluster: LiveCluster, topic: str) -> None
     ]  # fmt: skip
 
 
+def test_produce_says_when_it_has_created_its_topic(cluster: LiveCluster, topic: str) -> None:
+    says = [kcluster("produce", f"{topic}-new", "hi", "-c", "live").stderr for _ in range(2)]
+    assert [each.count("did not exist, and was created") for each in says] == [1, 0]
+
+
 def test_a_wrong_line_ends_the_command_after_what_stands_before_it(
     cluster: LiveCluster, topic: str
 ) -> None:

@@ -246,3 +246,13 @@ def test_wrong_use_is_told(way: Way) -> None:
             consumer.commit()
         with pytest.raises(UsageError, match="is not read by this consumer"):
             consumer.seek(TopicPartition("orders", 0), From())
+
+
+@pytest.mark.parametrize("is_member", [False, True])
+def test_a_poll_that_stops_at_the_end_does_not_wait_in_an_empty_topic(
+    way: Way, is_member: bool
+) -> None:
+    topic = way.topic()
+    with Consumer(topics=topic, group=topic if is_member else None, **way.where) as consumer:
+        assert consumer.poll(3_600_000, stops_at_end=True) == []
+        assert consumer.is_at_end
