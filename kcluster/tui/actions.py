@@ -292,7 +292,7 @@ def leave_menu(
     *, has_load: bool, leave_running: Callable[[], object], stop_cluster: Callable[[], object]
 ) -> Menu:
     choices = [
-        Choice("q", "keep the cluster running", leave_running),
+        Choice("q", "keep the cluster running (also Ctrl-C)", leave_running),
         Choice("s", "stop it and keep its data", stop_cluster),
     ]
     title = "leave, end the load and print its result" if has_load else "leave the screen"

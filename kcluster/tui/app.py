@@ -76,6 +76,7 @@ class Top(App[str]):
         self.pages: list[Page] = [self._from_bar(load(first))]
         """The open pages. The first is one of those in the bar, and the last one is shown."""
         self.dialog: Dialog | None = None
+        self._leave_menu: Dialog | None = None
         self.load_left: LoadFeed | None = None
         """The load whose report is still to be printed after the user has left the screen."""
         self._watch = watch
@@ -167,7 +168,8 @@ class Top(App[str]):
 
     def go(self, kind: type[Page]) -> None:
         page = self._from_bar(kind)
-        self._show([self._from_bar(Overview) if page is self.page else page])
+        if page is not self.page:
+            self._show([page])
 
     def back(self) -> None:
         self._show(self.pages[:-1] or [self._from_bar(Overview)])
@@ -230,7 +232,13 @@ class Top(App[str]):
         if key == "ctrl+j":
             key = "enter"  # the terminal made this of it, because it was pressed before our start
         dialog = self.dialog
-        if dialog is not None:
+        if dialog is not None and key == "ctrl+c":
+            # Two of them always leave the screen, whatever was open before the first.
+            self.dialog = None
+            if dialog is self._leave_menu:
+                self._leave(LEAVE_RUNNING, waits_for_load=False)
+                return True
+        elif dialog is not None:
             is_used = dialog.press(key, character)
             if not dialog.is_open and self.dialog is dialog:
                 self.dialog = None
@@ -422,27 +430,28 @@ class Top(App[str]):
         if view.is_read_only or view.problem or view.snapshot is None:
             self._leave(LEAVE_RUNNING)
         else:
-            self.ask(actions.leave_menu(
+            self.dialog = self._leave_menu = actions.leave_menu(
                 has_load=view.load.is_on,
                 leave_running=lambda: self._leave(LEAVE_RUNNING),
                 stop_cluster=lambda: self._leave(STOP_CLUSTER),
-            ))  # fmt: skip
+            )
 
-    def _leave(self, result: str) -> None:
-        """End the application. A running load ends first, and its result is shown. It goes on when
-        the user does not wait for it."""
+    def _leave(self, result: str, *, waits_for_load: bool = True) -> None:
+        """End the application. A running load ends first, and its result is shown. When the user
+        does not wait for the result, it is printed in the terminal."""
 
         def leave() -> None:
             self.load_left = self._load_feed
             self.exit(result)
 
         state = self.view.load
-        if self._load_feed is None or not state.is_on:
+        feed = self._load_feed if state.is_on else None
+        if feed is not None and state.phase != "ending":
+            state.phase = "ending"
+            feed.finish()
+        if feed is None or not waits_for_load:
             leave()
             return
-        if state.phase != "ending":
-            state.phase = "ending"
-            self._load_feed.finish()
         from kcluster.tui.pages.verdict import Verdict  # noqa: PLC0415 - slow
 
         self.open(Verdict(self, leave))

@@ -34,8 +34,7 @@ class Host(Protocol):
         """Open the records of a topic, or of one partition."""
 
     def go(self, kind: type[Page]) -> None:
-        """Show a page of the bar in place of all open ones. When it is shown already, go back to
-        the Overview."""
+        """Show a page of the bar in place of all open ones."""
 
     def back(self) -> None:
         """Leave the present page."""

@@ -198,7 +198,7 @@ def test_pages_show_segments_logs_and_groups(cluster: LiveCluster, seen: str) ->
         await screen.until_seen("log of broker-1", f"(topic='{seen}', partition=0")
         await screen.press("G")
         await screen.until_seen(f"group-{seen}", "lag        50", "it has no members")
-        await screen.press("G")
+        await screen.press("O")
         await screen.until_seen("partitions 1 ")
 
     play(story)

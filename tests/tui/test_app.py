@@ -6,6 +6,7 @@ import asyncio
 import subprocess
 import sys
 from collections.abc import Sequence
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,7 +14,9 @@ from kcluster.model import COORDINATOR
 from kcluster.observe.watch import Update
 from kcluster.tui.app import LEAVE_RUNNING, STOP_CLUSTER, Top
 from kcluster.tui.canvas import Canvas
+from kcluster.tui.dialog import Dialog, Field, Form, Prompt, confirm
 from kcluster.tui.keys import KEYS
+from kcluster.tui.load_figures import LoadState
 from kcluster.tui.pages import BAR, load
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.view import View
@@ -77,6 +80,37 @@ def test_no_two_pages_of_the_bar_have_the_same_key() -> None:
 )
 def test_leaving_the_screen_keeps_or_stops_the_cluster(keys: Sequence[str], result: str) -> None:
     assert after(keys).return_value == result
+
+
+@pytest.mark.parametrize(
+    "dialog",
+    [None, confirm("sure?", [], "yes", print), Form("", [Field("a")], print), Prompt("a", "")],
+    ids=["nothing", "menu", "form", "prompt"],
+)
+def test_ctrl_c_asks_and_a_second_one_leaves_whatever_was_open(dialog: Dialog | None) -> None:
+    app = Top(examples.view_after_a_kill())
+    app.dialog = dialog
+    app.press("ctrl+c", "\x03")
+    assert app.return_value is None
+    app.press("ctrl+c", "\x03")
+    assert app.return_value == LEAVE_RUNNING
+
+
+def test_a_second_ctrl_c_ends_the_load_and_does_not_wait_for_its_result() -> None:
+    app = Top(examples.view_after_a_kill())
+    app.press("ctrl+c", "\x03")
+    app.view.load = LoadState("starting")
+    feed = app._load_feed = Mock()
+    app.press("ctrl+c", "\x03")
+    feed.finish.assert_called_once()
+    assert (app.return_value, app.load_left) == (LEAVE_RUNNING, feed)
+
+
+@pytest.mark.parametrize("name", BAR)
+def test_the_letter_of_the_page_that_is_shown_does_nothing(name: str) -> None:
+    app = Top(examples.view_after_a_kill(), first=name)
+    app.press(name[0], name[0])
+    assert [page.name for page in app.pages] == [name]
 
 
 def test_pages_can_end_what_they_have_started_when_the_screen_ends() -> None:
@@ -212,7 +246,7 @@ def test_escape_goes_back_one_step_and_a_letter_goes_to_its_page() -> None:
     assert [page.name for page in after(["e", "enter"]).pages] == ["Events", "Partition"]
     assert after(["e", "enter", "escape"]).page.name == "Events"
     assert after(["e", "enter", "G"]).page.name == "Groups"
-    assert after("GG").page.name == "Overview"
+    assert after(["e", "enter", "E"]).page.name == "Events"
     assert after(["e", *"/orders-3", "enter", "escape", "escape", "escape"]).page.name == "Overview"
 
 
