@@ -65,11 +65,12 @@ class Talk:
         for place, choice in enumerate(guess.choices, 1):
             output.data(f"  {place}  {choice}")
         answer = self.ask("Type the number of your guess.")
-        is_choice = answer.isdecimal() and 0 < int(answer) <= len(guess.choices)
-        course.guess(int(answer) if is_choice else 0, time.monotonic_ns())
+        course.guess(_number(answer, len(guess.choices)), time.monotonic_ns())
         while lesson.step is not None:
             self._step()
         output.data(f"\n{lesson.verdict()}\n\n{course.fill_in(end.why)}")
+        if skipped := lesson.skipped():
+            output.note(skipped)
         output.data(f"\nNot true: {end.untrue}\n\n{end.question}")
         self.ask("Enter shows the answer.")
         output.data(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
@@ -93,9 +94,17 @@ class Talk:
         self._show(noticed)
 
     def _show(self, noticed: Noticed) -> None:
-        for line in list(self._session.printed)[-LINES_SHOWN:]:
-            output.data(f"    {clean(line)}")
+        printed = self._session.printed
+        for step in sorted({step for step, _ in printed}):
+            output.data(f"  Output of the commands of step {step}:")
+            for line in [line for of, line in printed if of == step][-LINES_SHOWN:]:
+                output.data(f"    {clean(line)}")
         output.data(noticed.text)
+
+
+def _number(answer: str, count: int) -> int:
+    """The number from 1 to `count` that the user has typed, or 0."""
+    return next((number for number in range(1, count + 1) if answer == str(number)), 0)
 
 
 def carry_out(cluster: str, lessons: Sequence[Read]) -> None:
@@ -104,11 +113,17 @@ def carry_out(cluster: str, lessons: Sequence[Read]) -> None:
     course = Course(lessons, progress.load(file))
     with Session(cluster, course) as session:
         talk = Talk(session)
+        number = 0
         try:
             while True:
-                talk.lesson(course.next_lesson())
-                if problem := progress.save(course.progress, file):
-                    output.note(problem)
-                talk.ask("\nEnter begins the next lesson, q ends the course.")
+                try:
+                    talk.lesson(lessons[number - 1].name if number else course.next_lesson())
+                finally:
+                    if problem := progress.save(course.progress, file):
+                        output.note(problem)
+                answer = talk.ask(
+                    "\nEnter begins the next lesson, a number that lesson, and q ends the course."
+                )
+                number = _number(answer, len(lessons))
         except Left:
             return

@@ -66,6 +66,8 @@ class OpenLesson:
     """The commands of this step that were started. They are not started again until the step is
     done, or one of them has failed."""
     started_ns: int = 0
+    step_of: dict[str, int] = field(default_factory=dict)
+    """By command: the number of the step that has started it last."""
 
     @property
     def lesson(self) -> Lesson:
@@ -88,6 +90,14 @@ class OpenLesson:
     @property
     def is_complete(self) -> bool:
         return len(self.noticed) == len(self.lesson.steps)
+
+    def skipped(self) -> str:
+        """Says why the lesson does not count as done; "" when it does."""
+        steps = [str(place) for place in range(1, self.end) if place not in self.noticed]
+        if not steps:
+            return ""
+        noun = "steps" if len(steps) > 1 else "step"
+        return f"The lesson does not count as done: you skipped {noun} {', '.join(steps)}."
 
     def verdict(self) -> str:
         """The question with its answer, and what the learner has guessed."""
@@ -147,12 +157,10 @@ class Course:
 
     def forward(self, now_ns: int) -> None:
         """Go to the next place. A step that is not done is skipped. After the explanation, the
-        lesson is closed, and finished if no step was skipped."""
+        lesson is closed."""
         lesson = self.open
         assert lesson is not None
         if lesson.place == lesson.end:
-            if lesson.is_complete:
-                self.progress.finish(lesson.name)
             self.open = None
             return
         self._go(lesson, lesson.place + 1, now_ns)
@@ -168,6 +176,7 @@ class Course:
         if not run(commands):
             return "the lesson is not ready yet, or too many of its commands are running"
         lesson.started, lesson.started_ns = commands, now_ns
+        lesson.step_of.update({each.removesuffix(" &"): lesson.place for each in commands})
         return ""
 
     def back(self, now_ns: int) -> None:
@@ -222,6 +231,8 @@ class Course:
         number = lesson.place
         text = fill_in(lesson.step.then, self.state, lesson.figures, lesson.output)
         lesson.noticed[number] = text
+        if lesson.is_complete:
+            self.progress.finish(lesson.name)
         self._go(lesson, number + 1, now_ns)
         return Noticed(number, text)
 
@@ -249,7 +260,7 @@ class Course:
         brokers = snapshot.brokers if snapshot is not None else []
         if down := [str(each.id) for each in brokers if each.state != "running"]:
             found.append(f"Not running: broker {', '.join(down)}. Select it by its digit, press r.")
-        found.append("If nothing helps, begin the lesson again: esc, esc, enter.")
+        found.append("If nothing helps, press d and begin the lesson again.")
         return " ".join(found)
 
     def commands(self) -> list[str]:

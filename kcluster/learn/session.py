@@ -24,8 +24,8 @@ class Session:
 
     def __init__(self, cluster: str, course: Course) -> None:
         self.course = course
-        self.printed: deque[str] = deque(maxlen=PRINTED_MAX)
-        """What the commands of the open lesson have printed."""
+        self.printed: deque[tuple[int, str]] = deque(maxlen=PRINTED_MAX)
+        """What the commands of the open lesson have printed: the number of the step, and a line."""
         self._cluster = cluster
         self._watch = watch(cluster, interval_ms=INTERVAL_MS)
         self._admin = Admin(cluster=cluster)
@@ -54,8 +54,8 @@ class Session:
         """See what has happened since the last look. Returns the step that it completed."""
         noticed = None
         for news in self.commands.news():
-            if isinstance(news, Printed):
-                self.printed.append(news.line)
+            if isinstance(news, Printed) and self.course.open is not None:
+                self.printed.append((self.course.open.step_of.get(news.command, 0), news.line))
             noticed = self.course.happened(news, time.monotonic_ns()) or noticed
         if noticed is not None:
             return noticed

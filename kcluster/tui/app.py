@@ -248,7 +248,7 @@ class Top(App[str]):
             self._record("page", page)
             self.go(load(page))
             return True
-        for target, entries in ((self.page, self.page.keys), (self, keys.KEYS)):
+        for target, entries in ((self.page, self.page.active_keys()), (self, keys.KEYS)):
             for entry in entries:
                 if key in entry.keys.split(","):
                     if not entry.breaks or self.may_change():
@@ -269,7 +269,7 @@ class Top(App[str]):
         method = getattr(target, f"{'action' if target is self else 'on'}_{action}")
         if argument:
             method(int(argument[:-1]))
-        elif action in ("select", "move"):
+        elif action in ("select", "digit", "move"):
             method(int(key) if key.isdigit() else key)
         else:
             method()

@@ -46,7 +46,9 @@ class Frame:
         shown: object = pages[-1]
         below = []
         if view.companion is not None and view.companion is not shown:
-            below = [fit(line, width) for line in view.companion.banner(width)]
+            is_x_taken = keys.uses(pages[-1].active_keys(), "x")
+            banner = view.companion.banner(width, is_x_taken=is_x_taken)
+            below = [fit(line, width) for line in banner]
         below.append(self._footer(pages[-1], dialog, width))
         if view.snapshot is None:
             lines += [fit((), width)] * (height - len(lines) - len(below)) + below
@@ -94,7 +96,7 @@ class Frame:
             if width - row.width < KEYS_WIDTH_MIN:
                 return row.line(width)
         text = keys.brief(
-            width - row.width, view.digits, page.keys, view.selected_state,
+            width - row.width, view.digits, page.active_keys(), view.selected_state,
             is_read_only=view.is_read_only,
         )  # fmt: skip
         return row.add(text, "dim").line(width)

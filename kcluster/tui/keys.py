@@ -69,6 +69,11 @@ LEFT_OUT_FIRST = ("stop", "freeze", "log", "events", "load", "pause", "restart",
 the page go last."""
 
 
+def uses(entries: Sequence[Key], key: str) -> bool:
+    """Whether one of the entries is for the key of this name."""
+    return any(key in entry.keys.split(",") for entry in entries)
+
+
 def brief(
     width: int,
     digits: str,
@@ -87,6 +92,7 @@ def brief(
             for key in KEYS
             if key.action not in ("kill", "pause", "stop")
         )
+    general = tuple(key for key in general if not uses(own, key.keys.partition(",")[0]))
     shown = [key for key in (*own, *general) if key.brief and not (is_read_only and key.breaks)]
     last = [key for key in shown if key.action in ("help", "leave")]
     rest = [key for key in shown if key not in last]

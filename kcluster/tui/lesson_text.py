@@ -138,7 +138,21 @@ def end_lines(course: Course, shown: int, width: int) -> list[Line]:
     lines = []
     if before := lesson.noticed.get(lesson.place - 1):
         lines += [*block(before, width, "", DONE, "good"), EMPTY]
-    return [*lines, *block(lesson.verdict(), width, "title")]
+    lines += block(lesson.verdict(), width, "title")
+    if skipped := lesson.skipped():
+        lines += [EMPTY, *block(f"{skipped} ← goes back.", width, "warn")]
+    return lines
+
+
+def earlier_lines(printed: Sequence[tuple[int, str]], width: int, height: int) -> list[Line]:
+    """The output of earlier steps, each under a heading. `printed` has the number of the step with
+    each line. Later steps get their room first."""
+    lines: list[Line] = []
+    for step in sorted({step for step, _ in printed}, reverse=True):
+        own = [line for of, line in printed if of == step]
+        if shown := output_lines(own, width, height - len(lines) - 1):
+            lines = [((f"   Output of the commands of step {step}:", "label"),), *shown, *lines]
+    return lines
 
 
 def output_lines(printed: Sequence[str], width: int, height: int) -> list[Line]:

@@ -89,6 +89,10 @@ class Page:
 
     # --- keys -----------------------------------------------------------------------------
 
+    def active_keys(self) -> Sequence[Key]:
+        """Those of `keys` that work in the present state of the page."""
+        return self.keys
+
     def move(self, by: int) -> None:
         """Move the cursor or scroll by this number of rows."""
 

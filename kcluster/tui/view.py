@@ -62,8 +62,9 @@ class Companion(Protocol):
     def follow(self, update: Update) -> None:
         """There is a new state of the cluster."""
 
-    def banner(self, width: int) -> list[Line]:
-        """Lines that stand above the keys on the other pages."""
+    def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
+        """Lines that stand above the keys on the other pages. `is_x_taken` says whether the page
+        that is shown uses the key x itself."""
 
     def on_run(self) -> None:
         """The key x, where the page that is shown does not use it."""

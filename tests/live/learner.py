@@ -36,6 +36,6 @@ class Learner(Session):
         deadline = time.monotonic() + timeout_s
         while (noticed := self.look()) is None:
             assert time.monotonic() < deadline, "\n".join(
-                ["not noticed:", self.course.task(), *self.printed]
+                ["not noticed:", self.course.task(), *map(str, self.printed)]
             )
         return noticed

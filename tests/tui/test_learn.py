@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
 from textual.pilot import Pilot
 
 from kcluster.learn import progress
+from kcluster.learn.conditions import Printed
 from kcluster.learn.course import Course
 from kcluster.learn.files import ENGLISH, SHIPPED, read_all
 from kcluster.learn.lesson import Read
@@ -20,7 +20,8 @@ from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaS
 from kcluster.observe.watch import Update
 from kcluster.tui.app import Top
 from kcluster.tui.lesson_text import end_lines, guess_lines, step_lines
-from kcluster.tui.pages import learn
+from kcluster.tui.lines import plain
+from kcluster.tui.pages import learn, load
 from kcluster.tui.symbols import UNICODE
 from kcluster.tui.view import View
 from kcluster.wire.events import ClusterEvent
@@ -41,6 +42,7 @@ class FakeCommands:
         self.ran: list[str] = []
         self.is_ready = True
         self.running: list[str] = []
+        self.printed: list[Printed] = []
 
     def prepare(self, commands: Sequence[str], after: object = None) -> None:
         self.ran += commands
@@ -49,8 +51,9 @@ class FakeCommands:
         self.ran += commands
         return True
 
-    def news(self) -> list[Any]:
-        return []
+    def news(self) -> list[Printed]:
+        found, self.printed = self.printed, []
+        return found
 
     def shown(self, command: str) -> str:
         return f"kcluster {command}"
@@ -88,6 +91,10 @@ def event(name: str, at_ms: int, text: str, **fields: int | str | list[int]) -> 
 PAUSE = [
     event("Paused", 0, "SIGSTOP sent", broker=2),
     event("IsrShrunk", 2_575, "{1,2,3} → {1,3}", before=[1, 2, 3], isr=[1, 3]),
+]
+RESUME = [
+    event("Resumed", 3_000, "", broker=2),
+    event("IsrExpanded", 3_007, "", before=[1, 3], isr=[1, 2, 3]),
 ]
 
 
@@ -141,10 +148,13 @@ def test_other_pages_show_the_task_and_what_was_noticed() -> None:
         assert "✓ Broker 2 hangs. After 2,575 ms, the ISR was 1, 3" in text_of(app)
         assert "L Let broker 2 go on" in text_of(app)
         await pilot.press("L", "escape")
-        assert "open: enter goes on, esc leaves it" in text_of(app)
+        assert "open: enter goes on, d ends it" in text_of(app)
         await pilot.press("enter")
         assert "Let broker 2 go on" in text_of(app)
-        await pilot.press("escape", "escape", "O")
+        await pilot.press("escape", "escape")
+        assert app.page.name == "Overview"
+        assert "L Let broker 2 go on" in text_of(app), "escape does not end a lesson"
+        await pilot.press("L", "d", "y", "O")
         assert "Let broker 2 go on" not in text_of(app)
         assert page(app)._commands.ran[-1] == "close"  # type: ignore[union-attr]
 
@@ -155,9 +165,7 @@ def test_a_finished_lesson_is_done_also_on_another_day() -> None:
     async def first(app: Top, pilot: Pilot[str]) -> None:
         await pilot.press(*TO_THE_ISR, "enter", "enter")
         app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
-        resumed = [event("Resumed", 3_000, "", broker=2)]
-        resumed.append(event("IsrExpanded", 3_007, "", before=[1, 3], isr=[1, 2, 3]))
-        app.view.update(Update(snapshot(), resumed))
+        app.view.update(Update(snapshot(), RESUME))
         await pilot.press("enter")
         assert "Not true" in text_of(app)
         assert "it may lack records" not in text_of(app)
@@ -174,6 +182,69 @@ def test_a_finished_lesson_is_done_also_on_another_day() -> None:
     play(first)
     assert progress.load(progress.path_of()).done == ["07-isr"]
     play(second)
+
+
+def press(app: Top, *keys: str) -> str:
+    """The screen after these keys. It is much faster than a pilot, because no event loop runs."""
+    for key in keys:
+        app.press(key, key if len(key) == 1 else "")
+    return "\n".join(map(plain, app._frame.draw(app.pages, app.dialog, *SMALL)))
+
+
+@pytest.fixture
+def app() -> Top:
+    view = View("dev")
+    view.update(Update(snapshot(), []))
+    return Top(view, first="Learn")
+
+
+def test_a_lesson_is_done_with_its_last_step_however_it_is_left(app: Top) -> None:
+    press(app, "7", "enter", "enter")
+    app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+    app.view.update(Update(snapshot(), RESUME))
+    assert progress.load(progress.path_of()).done == ["07-isr"]
+    assert "✓  7  Leader and ISR" in press(app, "escape")
+    assert page(app).course.open is None
+
+
+@pytest.mark.parametrize(
+    ("keys", "number"),
+    [("2", 2), ("10", 10), ("16", 16), ("17", 7), ("23", 3), ("122", 2), ("1v2", 2), ("30", 3)],
+)
+def test_digits_in_the_list_choose_a_lesson_and_no_broker(app: Top, keys: str, number: int) -> None:
+    assert "1-3 broker" not in press(app, *keys)
+    assert (page(app).cursor, app.view.selected) == (LESSONS[number - 1].name, 1)
+    assert "1-3 broker" in press(app, "enter", "3")
+    assert app.view.selected == 3
+
+
+def test_another_lesson_asks_before_steps_of_the_open_one_are_lost(app: Top) -> None:
+    press(app, "7", "enter", "enter")
+    app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+    assert "1 of 2 steps done" in press(app, "escape", "1", "enter")
+    assert "Let broker 2 go on" in press(app, "enter", "7", "enter")
+    assert "What does the next consumer get?" in press(app, "escape", "1", "enter", "y")
+
+
+def test_output_stays_with_the_step_that_has_run_its_command(app: Top) -> None:
+    press(app, "7", "enter", "enter", "x")
+    commands = page(app)._commands
+    assert isinstance(commands, FakeCommands)
+    commands.printed = [Printed("pause-broker 2", "early line", is_note=False)]
+    app.view.update(Update(snapshot(), []))
+    text = press(app)
+    assert text.index("kcluster pause-broker 2") < text.index("early line")
+    app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+    commands.printed = [Printed("pause-broker 2", "late line", is_note=False)]
+    app.view.update(Update(snapshot(isr=[1, 3]), []))
+    order = ["commands of step 1", "early line", "late line", "kcluster resume-broker 2"]
+    assert sorted(order, key=press(app).index) == order
+
+
+def test_the_task_warns_on_a_page_that_uses_x_itself(app: Top) -> None:
+    assert "Press L before x" not in press(app, "7", "enter", "enter", "E")
+    app.pages = [load("Topics")(app)]
+    assert "(Press L before x.) Pause broker 2" in press(app)
 
 
 def test_x_starts_a_command_once_and_the_step_says_so() -> None:

@@ -1,13 +1,13 @@
 """The course: the list of lessons, and the lesson that is open.
 
 A lesson goes on while other pages are shown. They have its task above the keys, and the key x works
-there, too.
+there, too, unless the page uses it for something else.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import ClassVar, Final
 
@@ -20,12 +20,14 @@ from kcluster.learn.course import Course, Noticed, OpenLesson
 from kcluster.learn.files import read_all, shipped
 from kcluster.learn.lesson import Read
 from kcluster.observe.watch import Update
+from kcluster.tui.dialog import confirm
 from kcluster.tui.event_panel import command, event_panel
 from kcluster.tui.keys import Key
 from kcluster.tui.lesson_text import (
     DONE,
     block,
     cluster_lines,
+    earlier_lines,
     end_lines,
     guess_lines,
     output_lines,
@@ -58,21 +60,21 @@ LEARN: Final = 65
 PRINTED_MAX: Final = 100
 """The last lines of commands that can be shown."""
 
+DIGITS: Final = Key(
+    "0,1,2,3,4,5,6,7,8,9", "digit", "0-9", "lesson",
+    "in the list: type the number of a lesson, such as 12",
+)  # fmt: skip
+LESSON_KEYS: Final = (
+    Key("left", "before", "←", "", "go back in the open lesson"),
+    Key("right", "next", "→", "", "go on in it; a step that is not done is skipped"),
+    Key("d", "drop", "d", "", "end the open lesson and its commands"),
+)
+
 
 class Learn(ListPage[Read]):
     name = "Learn"
-    keys = (
-        Key("left", "before", "←", "", "go back in the open lesson"),
-        Key("right", "next", "→", "", "go on in it; a step that is not done is skipped"),
-        Key(
-            "1,2,3,4,5,6,7,8,9",
-            "select",
-            "1-9",
-            "",
-            "select a broker, and in the list of lessons also the lesson of this number",
-        ),
-    )
-    hint = "1-9 ↑ ↓ choose   enter: begin"
+    keys = (DIGITS, *LESSON_KEYS)
+    hint = "number or ↑ ↓   enter: begin"
     directory: ClassVar[Path | None] = None
     """The directory of the lessons; by default that of kcluster in the user's language."""
 
@@ -82,7 +84,10 @@ class Learn(ListPage[Read]):
         self.course = Course(read_all(self.directory or shipped()), progress.load(self._file))
         self.cursor = self.course.next_lesson()
         self._commands: Commands | None = None
-        self._printed: list[Printed] = []
+        self._printed: list[tuple[int, Printed]] = []
+        """The last lines of commands, each with the number of the step that ran the command."""
+        self._typed: tuple[int, Done | None] = (0, None)
+        """The number that was typed in the list, and the key press of its last digit."""
         self._started: list[str] = []
         """The commands of this step as they were shown when x has started them."""
         self._preparing: list[str] = []
@@ -144,7 +149,7 @@ class Learn(ListPage[Read]):
         line = Row().add(f"{DONE if is_done else '':<2}", "good").add(f"{number:>2}  ", "dim")
         line.add(left(clean(row.lesson.title), 29))
         if self.course.open is not None and self.course.open.read is row:
-            return line.add("open: enter goes on, esc leaves it", "focus").line(width)
+            return line.add("open: enter goes on, d ends it", "focus").line(width)
         # What a lesson teaches would answer its question, so it is shown only afterwards.
         learn = clean(row.lesson.learn)
         is_shown = is_done and line.width + LEARN <= width
@@ -156,6 +161,10 @@ class Learn(ListPage[Read]):
     def _lesson(self) -> OpenLesson | None:
         """The open lesson, unless the list is shown."""
         return None if self._is_listed else self.course.open
+
+    def active_keys(self) -> Sequence[Key]:
+        """In a lesson, digits select a broker as on all other pages."""
+        return self.keys if self._lesson is None else LESSON_KEYS
 
     def move(self, by: int) -> None:
         lesson = self._lesson
@@ -172,7 +181,7 @@ class Learn(ListPage[Read]):
             if self.course.open is not None and self.course.open.read is row:
                 self._is_listed = False
             elif row is not None and self.host.may_change():
-                self._begin(row.name)
+                self._after_asking(lambda: self._begin(row.name))
         elif not lesson.place:
             self.course.guess(self._choice + 1, time.monotonic_ns())
         elif lesson.place < lesson.end and lesson.place not in lesson.noticed:
@@ -180,13 +189,42 @@ class Learn(ListPage[Read]):
         else:
             self.on_next()
 
-    def on_select(self, number: int) -> None:
-        """Select a broker, as on all pages, and in the list the lesson of this number."""
-        is_broker = self.view.select(number)
-        if self._lesson is None and number <= len(self.course.lessons):
-            self.cursor = self.course.lessons[number - 1].name
-        elif not is_broker:
-            self.view.show_note(f"there is no broker {number}", "warn")
+    def on_digit(self, digit: int) -> None:
+        """Move the cursor to the lesson of the typed number. A digit that directly follows another
+        one continues the number, if there is such a lesson."""
+        lessons, done = self.course.lessons, self.view.done
+        before, last_press = self._typed
+        number = before * 10 + digit if len(done) > 1 and done[-2] is last_press else digit
+        if number > len(lessons):
+            number = digit
+        self._typed = number, done[-1]
+        if 0 < number <= len(lessons):
+            self.cursor = lessons[number - 1].name
+        else:
+            self.view.show_note(f"there is no lesson {number}", "warn")
+
+    def on_drop(self) -> None:
+        lesson = self.course.open
+        if lesson is None:
+            self.view.show_note("no lesson is open")
+            return
+
+        def drop() -> None:
+            self._end()
+            self.cursor = lesson.name
+
+        self._after_asking(drop)
+
+    def _after_asking(self, do: Callable[[], object]) -> None:
+        """Call `do`, which ends the open lesson. If steps of it would be lost, ask first."""
+        lesson = self.course.open
+        if lesson is None or not lesson.noticed or lesson.is_complete:
+            do()
+            return
+        fact = (
+            f"{len(lesson.noticed)} of {lesson.end - 1} steps done; next time it begins at step 1"
+        )
+        self.host.ask(confirm(f"end the lesson {lesson.lesson.title}?", [fact], "yes, end it", do))
 
     def on_next(self) -> None:
         self._take_keys()
@@ -199,7 +237,7 @@ class Learn(ListPage[Read]):
         self._part = 0
         self.course.forward(time.monotonic_ns())
         if self.course.open is None:
-            self._ended()
+            self._end()
 
     def on_before(self) -> None:
         self._take_keys()
@@ -209,14 +247,14 @@ class Learn(ListPage[Read]):
             self.course.back(time.monotonic_ns())
 
     def undo(self) -> bool:
-        """Go back to the list, and from there leave the open lesson."""
-        if self.course.open is None:
+        """Go back to the list. The lesson stays open, unless it is done and at its end."""
+        lesson = self._lesson
+        if lesson is None:
             return super().undo()
-        if self._is_listed:
-            self.course.leave()
-            self._ended()
+        if lesson.is_complete and lesson.place == lesson.end:
+            self._end()
         else:
-            self._is_listed, self.cursor = True, self.course.open.name
+            self._is_listed, self.cursor = True, lesson.name
         return True
 
     def click(self, x: int, y: int) -> None:
@@ -237,7 +275,7 @@ class Learn(ListPage[Read]):
             self.view.show_note(problem)
             return
         self._started, running = shown, commands.running
-        self._printed = [each for each in self._printed if each.command in running]
+        self._printed = [each for each in self._printed if each[1].command in running]
         for each in shown:
             self.view.add_event(command(self.view.next_seq(), each))
 
@@ -255,13 +293,13 @@ class Learn(ListPage[Read]):
         commands.prepare(self._preparing, before)
         self._store()
 
-    def _ended(self) -> None:
-        """No lesson is open any more."""
+    def _end(self) -> None:
+        """Close the lesson, end its commands, and show the list."""
+        self.course.leave()
         self.cursor = self.course.next_lesson()
         self._is_listed, self._part = False, 0
         if self._commands is not None:
             self.host.work(self._commands.close, lambda _: None)
-        self._store()
 
     def _store(self) -> None:
         problem = progress.save(self.course.progress, self._file)
@@ -286,7 +324,9 @@ class Learn(ListPage[Read]):
 
     def _show_line(self, printed: Printed) -> None:
         if printed.command not in self._preparing:
-            self._printed = [*self._printed[1 - PRINTED_MAX :], printed]
+            lesson = self.course.open
+            if lesson is not None and (step := lesson.step_of.get(printed.command)):
+                self._printed = [*self._printed[1 - PRINTED_MAX :], (step, printed)]
         elif printed.line.startswith("error: "):
             problem = printed.line.removeprefix("error: ")
             self.view.show_note(f"the lesson is not ready: {problem}", "bad")
@@ -318,6 +358,8 @@ class Learn(ListPage[Read]):
         for noticed in found:
             if noticed is not None:
                 self._noticed, self._noticed_s = noticed.text, time.monotonic()
+                if self.course.open is not None and self.course.open.is_complete:
+                    self._store()
 
     def close(self) -> None:
         """The screen is closed, and nobody waits for the commands of the lesson."""
@@ -326,11 +368,13 @@ class Learn(ListPage[Read]):
 
     # --- lines ----------------------------------------------------------------------------
 
-    def banner(self, width: int) -> list[Line]:
+    def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
         """The task of the open lesson in one line, and in another one what was noticed."""
         if self.course.open is None:
             return []
         task = self.course.task() or "go back to the lesson"
+        if is_x_taken and self.course.commands():
+            task = f"(Press L before x.) {task}"
         lines: list[Line] = [((" L ", "key"), (_one_line(task, width - 3), "title"))]
         if self._noticed and time.monotonic() - self._noticed_s < SHOWN_S:
             lines.insert(0, ((f" {DONE} ", "good"), (_one_line(self._noticed, width - 3), "")))
@@ -363,11 +407,11 @@ class Learn(ListPage[Read]):
             title += f"  {lesson.place}/{lesson.end - 1}"
         if lesson.place == lesson.end and not self._part:
             # What the last step has printed is more important than the cluster.
-            lines += self._output(inner, height - 2 - len(lines))
+            lines = self._with_output(lines, lesson.place, inner, height - 2)
         below = self._below(width, height - len(lines) - 2)
         height -= len(below)
         if lesson.step is not None:
-            lines += self._output(inner, height - 2 - len(lines))
+            lines = self._with_output(lines, lesson.place, inner, height - 2)
         return box(title, lines, width, height, symbols, hint=hint, is_active=True) + below
 
     def _below(self, width: int, room: int) -> list[Line]:
@@ -381,11 +425,16 @@ class Learn(ListPage[Read]):
             event_panel(self.view, width, spare, is_active=False) if spare >= EVENTS_MIN else []
         )
 
-    def _output(self, width: int, height: int) -> list[Line]:
-        """The last lines that the commands of this lesson have printed."""
-        if height < 2 or not self._printed:
-            return []
-        return [EMPTY, *output_lines([each.line for each in self._printed], width, height - 1)]
+    def _with_output(self, lines: list[Line], place: int, width: int, height: int) -> list[Line]:
+        """Add the last lines that commands have printed, up to `height` lines in all. Those of the
+        step at `place` stand below its command, and those of earlier steps above the text."""
+        room = height - len(lines)
+        earlier = [(step, each.line) for step, each in self._printed if step < place]
+        own = [each.line for step, each in self._printed if step == place]
+        below = output_lines(own, width, room // 2 if earlier else room)
+        above = earlier_lines(earlier, width, room - len(below))
+        gap = [EMPTY] if above and len(above) + len(below) < room else []
+        return [*above, *gap, *lines, *below]
 
 
 def _one_line(text: str, width: int) -> str:
