@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from kcluster.model import COORDINATOR, counted
-from kcluster.observe.outages import Outage, Spans
+from kcluster.observe.outages import FirstWrite, Outage, Spans
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
@@ -18,6 +18,17 @@ WIDTH: Final = 110
 AWAY_NS: Final = 10 * 10**9
 """When a process was away for longer than this, only the time after its return says something about
 the cluster."""
+
+LATE_NS: Final = 500 * 10**6
+"""When the first record comes this long after the election, the sentence says what happened in
+between."""
+
+FOLLOWS_NS: Final = 2 * 10**9
+"""A first record counts as the effect of an event if it follows within this time. Clients wait for
+up to a second before they try again."""
+
+RETURNS: Final = {"paused": "it was resumed", "silent": "it was back", "fault": "the fault ended"}
+"""By the kind of an outage in which the old leader keeps its connections: what ends it."""
 
 
 def sentence(outage: Outage, width: int = WIDTH) -> str:
@@ -66,8 +77,8 @@ def _facts(outage: Outage) -> Iterator[str]:
     if moved:
         moved_ns = max(moved.values()) - begun_ns
         yield f"{counted(len(moved), 'leader')} moved {after} {took(moved_ns)}"
-    if stopped_ns := outage.writes_stopped_ns:
-        yield f"no writes for up to {took(stopped_ns)}"
+    if write := outage.slowest_write:
+        yield from _writes(outage, write)
     if outage.cut_records:
         yield f"{counted(outage.cut_records, 'record')} cut off"
     yield from _spans(outage.below_min_isr, "below min ISR")
@@ -75,6 +86,31 @@ def _facts(outage: Outage) -> Iterator[str]:
         of = f"the ISR of {counted(len(removed), 'partition')}"
         yield f"left {of} after {took(outage.left_ns - begun_ns)}"
     yield _end(outage)
+
+
+def _writes(outage: Outage, write: FirstWrite) -> list[str]:
+    """How long writes have stopped, and what they waited for after the election.
+
+    No event says what producers do. But a leader with enough replicas in sync commits a record at
+    once, so it has received none if nothing else was broken."""
+    stopped = f"no writes for up to {took(write.at_ns - outage.begun_ns)}"
+    rest_ns = write.at_ns - max([write.elected_ns, *outage.moved.values()])
+    if rest_ns < LATE_NS or write.tp in outage.below_min_isr.partitions:  # a fact of its own
+        return [stopped]
+    rest, shrunk_ns = took(rest_ns), outage.shrunk_ns.get(write.tp, 0)
+    if write.tp in outage.disturbed:
+        return [stopped, f"{rest} of it during another outage"]
+    if write.elected_ns + LATE_NS < shrunk_ns <= write.at_ns < shrunk_ns + FOLLOWS_NS:
+        return [stopped, f"{rest} of it until a follower had left the ISR"]
+    if write.tp in outage.without_leader.partitions:
+        return [stopped, f"producers returned {rest} after the election"]
+    found = [f"producers moved {rest} later", stopped]
+    returned_ns = write.returned_ns
+    if outage.kind in RETURNS and (
+        write.elected_ns < returned_ns <= write.at_ns < returned_ns + FOLLOWS_NS
+    ):
+        found.append(f"producers waited for the old leader until {RETURNS[outage.kind]}")
+    return found
 
 
 def _end(outage: Outage) -> str:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from kcluster.core.traces import Cause
 from kcluster.model import COORDINATOR, NO_LEADER, TopicPartition
@@ -85,6 +85,16 @@ class Spans:
         return since_ns is not None
 
 
+class FirstWrite(NamedTuple):
+    """The first record that was committed under the new leader of a partition. Times are in ns."""
+
+    at_ns: int
+    tp: TopicPartition
+    elected_ns: int
+    returned_ns: int
+    """When the old leader started again, was resumed, or had no fault any more; 0 before."""
+
+
 class Outage:
     def __init__(self, kind: str, begun: ClusterEvent) -> None:
         self.kind = kind
@@ -111,6 +121,11 @@ class Outage:
         """How many records the brokers have cut off their logs when they returned."""
         self.left_ns = 0
         """When a process first had to leave an ISR; 0 if none had to."""
+        self.shrunk_ns: dict[TopicPartition, int] = {}
+        """When one of its processes last had to leave the ISR of a partition."""
+        self.disturbed: set[TopicPartition] = set()
+        """The partitions in which another outage may have delayed the first record under the new
+        leader."""
         self.is_over = False
         self.last_ns = begun.monotonic_ns
         """The time of its last event."""
@@ -157,20 +172,23 @@ class Outage:
         return max((at for victim in self.victims for at in victim.back.values()), default=0)
 
     @property
-    def writes_stopped_ns(self) -> int:
-        """How long no record was committed in partitions that got another leader: the longest time
-        from the begin to the first record of the new leader. 0 when no event says so."""
+    def slowest_write(self) -> FirstWrite | None:
+        """The last of the first records under new leaders. None when no event reports one."""
         within_ns = GUESSED_NS if self.written is None else WRITES_NS
         return max(
             (
-                at - self.begun_ns
+                FirstWrite(at, tp, victim.led.get(tp, 0), victim.registered)
                 for victim in self.victims
                 for tp, at in victim.writes.items()
                 if at - victim.led.get(tp, 0) < within_ns
                 and (self.written is None or tp in self.written)
             ),
-            default=0,
+            default=None,
         )
+
+    def has_effect_after(self, at_ns: int) -> bool:
+        """Whether it has a later event, or is a fault that is still active."""
+        return self.last_ns > at_ns or (self.kind == "fault" and not self.is_over)
 
 
 class Outages:
@@ -421,7 +439,12 @@ class Outages:
         for outage in self.found:
             if outage.is_over and event.monotonic_ns - outage.last_ns > WRITES_NS:
                 continue
-            waiting = [v.id for v in outage.victims if v.led.get(tp) and tp not in v.writes]
+            waiting = {
+                v.id: v.led[tp] for v in outage.victims if v.led.get(tp) and tp not in v.writes
+            }
+            for elected_ns in waiting.values():
+                if any(o is not outage and o.has_effect_after(elected_ns) for o in self.found):
+                    outage.disturbed.add(tp)
             self._pass_on(outage, event, waiting)
 
     def _elected(self, tp: TopicPartition, event: ClusterEvent) -> None:
@@ -445,6 +468,7 @@ class Outages:
                 if len(isr) < min_isr <= len(before):
                     owner.below_min_isr.begin(tp, at)
                 owner.left_ns = owner.left_ns or at
+                owner.shrunk_ns[tp] = at
                 self._pass_on(owner, event, [id])
         for outage in [*self.open]:
             if len(isr) >= min_isr and outage.below_min_isr.end(tp, at):

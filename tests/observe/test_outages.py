@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.core import traces as t
 from kcluster.model import COORDINATOR
-from kcluster.observe.outage_texts import WIDTH, sentence
+from kcluster.observe.outage_texts import WIDTH, facts, sentence
 from kcluster.observe.outages import EVENTS_MAX, OUTAGES_MAX, Outages
 from kcluster.observe.snapshot import (
     ClusterSnapshot,
@@ -119,6 +119,57 @@ def test_a_paused_follower_leaves_the_isr_and_is_back_after_it_was_resumed() -> 
         "broker 3 paused: left the ISR of 1 partition after 3.0 s,"
         " in sync again 7 ms after it was resumed"
     ]
+
+
+def paused_leader() -> Cluster:
+    """Broker 1 is paused, and its partition gets another leader after 2.2 s."""
+    cluster = Cluster(partitions=1)
+    cluster.journal.paused(0, 1)
+    cluster.removes(2_200, 1, "session expired")
+    return cluster
+
+
+def test_producers_that_wait_for_a_paused_leader_explain_the_time_after_the_election() -> None:
+    cluster = paused_leader()
+    cluster.journal.resumed(8_500, 1)
+    cluster.writes(8_700, 0)
+    cluster.sees(9_000)
+    [outage] = cluster.outages.found
+    assert sentence(outage, 76) == (
+        "broker 1 paused: 1 leader moved after 2.2 s, producers moved 6.5 s later"
+    )
+    assert facts(outage)[2:4] == [
+        "no writes for up to 8.7 s",
+        "producers waited for the old leader until it was resumed",
+    ]
+
+
+def test_producers_that_move_during_the_pause_have_not_waited_for_its_end() -> None:
+    cluster = paused_leader()
+    cluster.writes(8_700, 0)
+    cluster.journal.resumed(8_800, 1)
+    cluster.sees(9_000)
+    assert facts(cluster.outages.found[0])[1:] == [
+        "producers moved 6.5 s later", "no writes for up to 8.7 s", "not in sync yet",
+    ]  # fmt: skip
+
+
+def test_producers_are_not_blamed_when_something_else_was_broken() -> None:
+    cluster = paused_leader()
+    cluster.journal.faulty(100, 1, "2", kind="clients")
+    cluster.writes(8_700, 0)
+    assert "no writes for up to 8.7 s, 6.5 s of it during another outage" in cluster.lines[0]
+
+
+def test_producers_are_not_blamed_when_the_new_leader_waited_for_a_follower() -> None:
+    cluster = Cluster(partitions=1)
+    cluster.journal.paused(0, 1)
+    cluster.journal.paused(1, 3)
+    cluster.removes(2_000, 1, "session expired")
+    cluster.removes(2_900, 3, "session expired", [2, 3])
+    cluster.writes(2_910, 0)
+    cluster.sees(3_000)
+    assert "910 ms of it until a follower had left the ISR" in facts(cluster.outages.found[0])
 
 
 def test_brokers_that_one_command_hits_have_one_outage() -> None:
