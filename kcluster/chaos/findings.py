@@ -24,8 +24,9 @@ import msgspec
 from kcluster.chaos.faults import Fault
 from kcluster.chaos.verdict import Run, Verdict
 from kcluster.core.traces import WarningKind
-from kcluster.model import TopicPartition, counted
+from kcluster.model import COORDINATOR, TopicPartition, counted
 from kcluster.observe.causes import History, explain_all
+from kcluster.observe.fault_history import holds_up, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
 from kcluster.wire.events import ClusterEvent
@@ -45,6 +46,9 @@ Producers wait for about so long before they send a record again."""
 LATE_MS: Final = 200
 """An acknowledgement that arrives later than this after an election comes from a leader that does
 not know of it."""
+
+NAMED_MAX: Final = 5
+"""Maximum number of faults that one cause names."""
 
 DAMAGES: Final = (WarningKind.LOG_DAMAGED, WarningKind.COMMITTED_TRUNCATED)
 
@@ -227,16 +231,28 @@ class _Causes:
                 break
         used = "the producer used acks=1" if acks == 1 else ""
         if begun is not None:
-            facts = [_describe(begun)]
+            why = _named(self._obstacles(begun, run))
+            facts = [_describe(begun) + (why and f" ({why})")]
             if self._begun_ms + run.last_ms > begun.at_ms + LATE_MS and begun.leader_before >= 0:
-                why = self._fault(run.last_ms, 0)
-                facts.append(
-                    f"broker {begun.leader_before} still took records{why and f' ({why})'}"
-                )
+                facts.append(f"broker {begun.leader_before} still took records")
             first = "; ".join([*facts, used] if used else facts)
             return _Cause((first, *begun.causes), is_event=True)
         found = self._damage(brokers)
         return _Cause((used,)) if used and not found.chain else found
+
+    def _obstacles(self, begun: Leadership, run: Run) -> Iterator[Fault]:
+        """The faults that may have kept the records from the new leader, or the election from the
+        old one. Those that have caused the election are left out, because its causes name them."""
+        elected_ms, old = begun.at_ms - self._begun_ms, begun.leader_before
+        for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
+            kind, _, target = fault.subject.partition(" ")
+            if part := parse_fault(kind, target):
+                pairs = (begun.leader, old), (old, COORDINATOR)
+                is_cause = any(holds_up(part, fault.text, *pair) for pair in pairs)
+            else:
+                is_cause = fault.subject == f"broker {begun.leader}"
+            if is_cause and not any(_named([fault]) in cause for cause in begun.causes):
+                yield fault
 
     def _shorter(self, offset: int, acknowledged_ms: int) -> Leadership | None:
         """The leadership that has removed the record from the log."""
@@ -257,17 +273,14 @@ class _Causes:
                 )
                 return _Cause((first, *begun.causes), is_event=True)
         late = f"{why}, and sent them again because the first answer was late"
-        fault = self._fault(run.at_ms, ANSWER_MS)
+        fault = _named(self._active(run.at_ms - ANSWER_MS, run.at_ms))
         return _Cause((late, fault) if fault else (late,))
 
-    def _fault(self, at_ms: int, within_ms: int) -> str:
-        """The last fault that was active in the `within_ms` before `at_ms`; "" if there was
-        none."""
-        for fault in reversed(self._faults):
-            is_over = fault.end_ms is not None and fault.end_ms < at_ms - within_ms
-            if fault.begin_ms <= at_ms and not is_over:
-                return f"{fault.subject} {fault.text}"
-        return ""
+    def _active(self, from_ms: int, to_ms: int) -> Iterator[Fault]:
+        """The faults that were active at any time in between, the oldest first."""
+        for fault in self._faults:
+            if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
+                yield fault
 
     def _damage(self, brokers: Sequence[int]) -> _Cause:
         """What these brokers have reported about their logs."""
@@ -275,6 +288,12 @@ class _Causes:
             if event.process in brokers:
                 return _Cause((f"broker {event.process} reported", event.text), is_event=True)
         return _Cause()
+
+
+def _named(faults: Iterable[Fault]) -> str:
+    """The newest NAMED_MAX different faults as one text."""
+    texts = [*dict.fromkeys(f"{fault.subject} {fault.text}" for fault in faults)]
+    return "; ".join(texts[-NAMED_MAX:])
 
 
 def _describe(begun: Leadership) -> str:

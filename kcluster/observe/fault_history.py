@@ -48,16 +48,14 @@ class FaultHistory:
             self._coordinator_runs = event.event == "Started"
 
     def between(self, one: int, other: int, until: ClusterEvent, within_ms: int) -> str:
-        """Describes all faults of the link between two processes that were active in the
-        `within_ms` before `until`. Empty when there was none."""
+        """Describes all faults that may have kept `one` from answering `other` in the `within_ms`
+        before `until`. Empty when there was none."""
         found = []
         for span in self._spans:
             fault, ended = span.fault, span.ended
             if ended is not None and until.at_ms - ended.at_ms > within_ms:
                 continue
-            if isinstance(fault, LinkFault) and (
-                fault.affects(one, other) or fault.affects(other, one)
-            ):
+            if holds_up(fault, str(span.begun.fields["effect"]), one, other):
                 found.append(self._describe(span))
         return "; ".join(found)
 
@@ -78,11 +76,24 @@ class FaultHistory:
         return f"{text} from {begin} to {self._clock(span.ended.at_ms)}"
 
 
+def holds_up(fault: LinkFault | DiskFault, effect: str, one: int, other: int) -> bool:
+    """Whether the fault is of the link between two processes, or slows the disk of the first one.
+    A process writes with its only thread, so that delays its messages. `effect` is the fault's text
+    in its event."""
+    if isinstance(fault, DiskFault):
+        return fault.is_for(one) and "delays" in effect
+    return fault.affects(one, other) or fault.affects(other, one)
+
+
 def fault_of(event: ClusterEvent) -> LinkFault | DiskFault | None:
     """The fault that began with this event, if it can be a cause of other events."""
-    target = str(event.fields["target"])
+    return parse_fault(str(event.fields["kind"]), str(event.fields["target"]))
+
+
+def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
+    """The processes that a fault of a link or a disk affects. None for other kinds."""
     try:
-        match event.fields["kind"]:
+        match kind:
             case "link":
                 return parse_link(target)
             case "disk":

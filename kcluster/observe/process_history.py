@@ -129,8 +129,8 @@ class ProcessHistories:
     def silence(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.
         Empty when no event says so."""
-        pause = self.pause(id, until, within_ms)
-        cause = pause or self._faults.between(id, other, until, within_ms)
+        found = self.pause(id, until, within_ms), self._faults.between(id, other, until, within_ms)
+        cause = "; ".join(filter(None, found))
         return [cause] if cause else []
 
     def pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:

@@ -108,10 +108,44 @@ def test_a_leader_that_did_not_know_of_its_successor_is_named() -> None:
     case.lose(range(810, 900), 7_000)
     [finding] = case.find(Fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
     assert finding.causes == [
-        "broker 3 was elected (epoch 0 to 1) with a log that ended at offset 800; broker 1 still"
-        " took records (link 1/2,3,coordinator drops all messages); the producer used acks=1",
+        "broker 3 was elected (epoch 0 to 1) with a log that ended at offset 800 (link"
+        " 1/2,3,coordinator drops all messages); broker 1 still took records; the producer used"
+        " acks=1",
         "moved back automatically",
     ]
+
+
+def test_a_cut_link_is_named_although_it_ended_before_the_last_acknowledgement() -> None:
+    case = Case()
+    case.journal.coordinator(5_000, t.Elected("orders", 0, 1, 3, 1, "preferred", "rebalance"))
+    case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
+    case.lose(range(800, 810), 4_900)
+    case.lose(range(810, 900), 9_400)
+    [finding] = case.find(Fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    assert "(link 1/2,3,coordinator drops all messages)" in finding.causes[0]
+
+
+def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 800)
+    case.lose(range(800, 810), 4_500)
+    [finding] = case.find(
+        Fault("link 1-3", "ended earlier", 1_000, 2_000),
+        Fault("link 2-3", "is between others", 4_000, None),
+        Fault("disk 3", "delays writes", 4_000, None),
+        Fault("broker 2", "paused", 4_000, 4_995),
+        Fault("broker 3", "paused", 4_000, 4_995),
+    )
+    assert "ended at offset 800 (disk 3 delays writes; broker 3 paused);" in finding.causes[0]
+
+
+def test_all_faults_that_may_have_held_up_an_answer_are_named() -> None:
+    case = Case()
+    case.verdict.add("duplicate", lambda: "", Place(0, 300, (), 5_000, 290))
+    [finding] = case.find(
+        Fault("request Produce", "fails", 1_000, None), Fault("request Fetch", "fails", 2_000, None)
+    )
+    assert finding.causes[-1] == "request Produce fails; request Fetch fails"
 
 
 def test_a_leader_that_never_began_is_passed_over() -> None:

@@ -10,6 +10,7 @@ from kcluster.core import traces as t
 from kcluster.model import COORDINATOR, TopicPartition
 from kcluster.observe.causes import History, explain
 from kcluster.observe.process_history import UNKNOWN
+from kcluster.wire.faults import DiskFault
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
 
 ORDERS = TopicPartition("orders", 0)
@@ -179,6 +180,20 @@ def test_all_faults_of_a_link_are_named_as_its_cause() -> None:
     assert history(journal).changes[-1].causes[-1] == (
         "link 1-coordinator drops all messages (fault 1) since 12:00:01.000;"
         " link 1-all drops all messages (fault 3) since 12:00:01.000"
+    )
+
+
+def test_a_slow_disk_and_a_pause_are_both_causes_of_missing_heartbeats() -> None:
+    journal = MadeUpJournal()
+    created(journal)
+    journal.faulty(900, 1, "1", kind="disk", effect="has no free space")
+    journal.faulty(1_000, 2, "1", kind="disk", effect=DiskFault([1], delay_ms=5).effect)
+    journal.paused(2_000, 1)
+    fenced = t.BrokerFenced(1, "session expired", 3_001)
+    journal.coordinator(4_010, fenced, t.Elected("orders", 0, 1, 3, 1, "isr", "session expired"))
+    assert history(journal).changes[-1].causes[-1] == (
+        "paused by pause-broker since 12:00:02.000; disk 1 delays each write and sync by 5 ms"
+        " (fault 2) since 12:00:01.000"
     )
 
 
