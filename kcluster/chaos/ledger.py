@@ -26,6 +26,10 @@ FAIL: Final = 2
 AT_MS_MAX: Final = (1 << 32) - 1
 """Highest time that a `Stream` can store: 49 days after the beginning of a load."""
 
+CONNECTING_MS: Final = 1_000
+"""The first records of a partition wait while the client connects and gets its producer id. That is
+no gap if they are acknowledged within this time after the beginning."""
+
 
 class Stream:
     """The records sent with one key, by their sequence numbers from 0."""
@@ -115,7 +119,8 @@ class Meter:
                     latencies.add_to(bucket, count)
             if end_offset >= 0:
                 self.reader_waits.acknowledged(partition, end_offset, now_ms)
-            self._close_gaps(partition, runs[0][0], now_ns)
+            if self._partition_ns[partition] or now_ms >= CONNECTING_MS:
+                self._close_gaps(partition, runs[0][0], now_ns)
             self._acknowledged_ns = self._partition_ns[partition] = now_ns
 
     def waited(self, partition: int, since_ns: int, now_ns: int) -> None:

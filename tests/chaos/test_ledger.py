@@ -27,7 +27,8 @@ def test_a_sent_record_takes_13_bytes() -> None:
 
 def test_the_gap_is_the_longest_wait_for_an_acknowledgement() -> None:
     meter = Meter(2)
-    meter.acknowledge(0, [(0, 1)], 5 * MS)
+    meter.acknowledge(0, [(0, 1)], MS)
+    meter.acknowledge(0, [(MS, 1)], 6 * MS)
     assert meter.longest_gap_ns == 5 * MS
     # A second without sent records is not a gap.
     meter.acknowledge(0, [(1000 * MS, 1)], 1003 * MS)
@@ -39,6 +40,14 @@ def test_the_gap_is_the_longest_wait_for_an_acknowledgement() -> None:
     assert meter.longest_gap_ns == 5 * MS
     assert meter.longest_partition_gap_ns == 96 * MS
     assert meter.gap_ns(2000 * MS) == 900 * MS
+
+
+def test_the_time_in_which_a_writer_connects_is_no_gap_unless_it_is_long() -> None:
+    meter = Meter(2)
+    meter.acknowledge(0, [(23 * MS, 1)], 144 * MS)
+    assert (meter.longest_gap_ns, meter.writer_waits.outage().times) == (0, 0)
+    meter.acknowledge(1, [(23 * MS, 1)], 3_023 * MS)
+    assert meter.writer_waits.outage().total_ms == 3_000
 
 
 def test_a_wait_without_any_acknowledgement_is_a_gap() -> None:
@@ -69,13 +78,14 @@ def test_recent_latencies_are_those_since_the_last_call() -> None:
 
 def test_waits_of_writers_and_readers_are_counted_apart() -> None:
     meter = Meter(1)
-    meter.acknowledge(0, [(0, 5)], 300 * MS, end_offset=5)
+    meter.acknowledge(0, [(0, 1)], MS)
+    meter.acknowledge(0, [(MS, 4)], 300 * MS, end_offset=5)
     meter.reach([(0, 5)], 310 * MS)
     meter.acknowledge(0, [(400 * MS, 5)], 410 * MS, end_offset=10)
     meter.reach([(0, 5)], 500 * MS)
     meter.reach([(0, 10)], 910 * MS)
     assert [(wait.begin_ms, wait.end_ms) for wait in meter.writer_waits.outage().waits] == [
-        (0, 300)
+        (1, 300)
     ]
     assert [(wait.begin_ms, wait.end_ms) for wait in meter.reader_waits.waits.outage().waits] == [
         (410, 910)

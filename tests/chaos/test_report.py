@@ -12,7 +12,8 @@ def report(
 ) -> Report:
     meter = Meter(1)
     meter.sending(10)
-    meter.acknowledge(0, [(0, 8)], 2_000_000)
+    meter.acknowledge(0, [(0, 1)], 2_000_000)
+    meter.acknowledge(0, [(2_000_000, 7)], 4_000_000)
     meter.give_up(2, "REQUEST_TIMED_OUT", is_refused=False)
     verdict = Verdict(lost=lost)
     for name in names:
