@@ -16,6 +16,10 @@ FAULTS_MAX: Final = 2_000
 """Maximum number of faults in a report. If there were more, those that followed each other closely
 become one."""
 
+BEGINS: Final = ("Died", "Paused", "FaultSet", "ClockAdvanced")
+ENDS: Final = ("Ready", "Removed", "Resumed", "FaultHealed", "FaultEnded")
+"""The events with which the faults of a report begin and end."""
+
 
 class Fault(msgspec.Struct, frozen=True):
     """Something that was broken."""
@@ -81,6 +85,16 @@ def faults_during(
         found = _joined(found, apart_ms)
         apart_ms *= 2
     return found[:FAULTS_MAX]
+
+
+def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
+    """When a command that started at `started_ms` took effect, by the wall clock: the first begin
+    of a fault since then, or else the first end. `started_ms` if there was neither."""
+    since = [event for event in events if event.at_ms >= started_ms]
+    for names in (BEGINS, ENDS):
+        if times := [event.at_ms for event in since if event.event in names]:
+            return min(times)
+    return started_ms
 
 
 def _joined(found: Sequence[Fault], apart_ms: int) -> list[Fault]:

@@ -1,7 +1,8 @@
 """The verdict as JUnit XML, which CI systems show: one test case for each promise.
 
 An anomaly that may happen with these settings fails its case only if it decides the exit code. So
-the document has a failure if and only if the exit code is 11, and an error if it is 10.
+the document has a failure if and only if the exit code is 11, and an error if it is 10. The
+program of `kcluster chaos run` has a further case, which fails unless it ended with 0.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ CASES: Final = {
     "no acknowledged record is lost": ("lost-write", "unseen", "partial-commit"),
     "no record is written twice": ("duplicate",),
     "records stay in order": ("reordering",),
-    "replicas do not differ": ("diverged-logs", "corrupt-log"),
+    "replicas do not differ": ("diverged-logs", "corrupt-log", "damaged-topic"),
     "an offset belongs to one record": ("inconsistent-offsets",),
     "readers get each record, in order": ("poll-skip", "nonmonotonic-poll"),
     "only sent and committed records can be read": (
@@ -30,6 +31,8 @@ GROUPS: Final = "consumer groups keep their promises"
 """The case for all other anomalies."""
 
 COMPLETE: Final = "everything could be checked"
+
+PROGRAM: Final = "the program ends with exit code 0"
 
 
 def document(report: Report) -> str:
@@ -64,6 +67,8 @@ def _cases(report: Report) -> Iterator[str]:
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []
     yield _case(report, COMPLETE, "error", lines)
+    if (code := report.program_exit_code) is not None:
+        yield _case(report, PROGRAM, "failure", [f"it ended with exit code {code}"] if code else [])
 
 
 def _case(report: Report, title: str, outcome: str, lines: list[str]) -> str:

@@ -131,6 +131,8 @@ def _summary(report: Report, title: str) -> Iterator[str]:
                 if outage.times > 1
                 else "",
             )  # fmt: skip
+    if (code := report.program_exit_code) is not None:
+        yield _figure("exit code of the program", str(code), is_bad=code != 0)
     yield "</dl>"
 
 

@@ -163,6 +163,8 @@ class Report(msgspec.Struct, frozen=True):
     """Replicas whose log differs from that of another replica in sync."""
     command: str = ""
     """The command that repeats the run."""
+    program_exit_code: int | None = None
+    """That of the program of `kcluster chaos run`; null without one, or if it had to be stopped."""
 
     @property
     def exit_code(self) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import os
 import random
@@ -20,7 +21,8 @@ from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, concl
 from kcluster.errors import EXIT_CHECK_FAILED
 
 if TYPE_CHECKING:
-    from kcluster.chaos.load import LoadPlan
+    from kcluster.chaos.load import Load, LoadPlan
+    from kcluster.chaos.report import Report
     from kcluster.cli.scenario import Scenario
     from kcluster.cluster import Cluster
 
@@ -30,6 +32,8 @@ TOPIC: Final = "kcluster-chaos"
 SEEDS: Final = 1 << 32
 
 TOPICS_NAMED: Final = 10
+
+DAMAGES_NAMED: Final = 10
 
 END_S: Final = 10.0
 """How long a program has to end, before it is killed."""
@@ -75,16 +79,18 @@ def run(
     """Break a cluster by a scenario, and report what was lost.
 
     Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
-    So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The exit
-    code is 11 if a promise was broken, and otherwise that of the program.
+    So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
+    ends when the program does.
+
+    The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
+    --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
+    could be checked. The verdict always names the exit code of the program.
 
     \b
     kcluster chaos run kill-leader
     kcluster chaos run split --duration 1m --seed 7
     kcluster chaos run flaky-answers -- ./my-service --once
     """
-    import msgspec
-
     from kcluster.chaos.load import Load
     from kcluster.chaos.reach import Reach
     from kcluster.cli.scenario import find
@@ -114,12 +120,11 @@ def run(
         command = command_of(context, seed=seed)
         load = Load(_plan(chosen, acks), Reach(used.name), command)
         load.prepare()
-        steps = stack.enter_context(
-            contextlib.closing(Steps(chosen, used.name, TOPIC, seed, _note))
-        )
+        note = functools.partial(_note, load)
+        steps = stack.enter_context(contextlib.closing(Steps(chosen, used.name, TOPIC, seed, note)))
         interrupted = stack.enter_context(interrupts())
         load.start()
-        output.note(f"scenario {scenario}, seed {seed}: {chosen.about}")
+        output.note(f"scenario {scenario}, seed {seed}" + (chosen.about and f": {chosen.about}"))
         if output_format is VerdictFormat.JSON:
             output.be_quiet()
         ends_s = math.inf if duration_s is None else time.monotonic() + duration_s
@@ -132,14 +137,12 @@ def run(
             )
 
         steps.run(is_over)
-        code = 0 if running is None else _end(running)
+        code = None if running is None else _end(running)
         steps.repair()
         load.finish()
         report = load.judge()
         if program:
-            damage, notes = _check_program_topics(used)
-            report = msgspec.structs.replace(report, notes=[*report.notes, *notes])
-            code = EXIT_CHECK_FAILED if damage else code
+            report = with_program(report, code, *_check_program_topics(used))
         report = conclude(report, used.name, None, command)
     show(report, output_format)
     return EXIT_CHECK_FAILED if report.exit_code == EXIT_CHECK_FAILED else code or report.exit_code
@@ -161,35 +164,56 @@ def _plan(scenario: Scenario, acks: Acks) -> LoadPlan:
     )
 
 
-def _check_program_topics(cluster: Cluster) -> tuple[bool, list[str]]:
-    """Whether replicas of the program's topics are damaged or differ, and what users should know
-    about them."""
+def with_program(report: Report, code: int | None, topics: list[str], damage: list[str]) -> Report:
+    """The report with the exit code of the program, which is None if it had to be ended, and with
+    the damage in its topics."""
+    from msgspec.structs import replace
+
+    from kcluster.chaos.report import AnomalyReport
+
+    notes = [*report.notes]
+    if damage:
+        anomaly = AnomalyReport(len(damage), True, damage[:DAMAGES_NAMED])
+        anomalies = {**report.anomalies, "damaged-topic": anomaly}
+        report = replace(report, verdict="violated", anomalies=anomalies)
+    elif topics:
+        names = ", ".join(topics[:TOPICS_NAMED]) + (", ..." if len(topics) > TOPICS_NAMED else "")
+        notes.append(
+            f"topics of the program ({names}): all replicas are equal and undamaged; only the"
+            " program knows which records were acknowledged"
+        )
+    if code is None:
+        notes.append("the program still ran at the end, and was stopped")
+    else:
+        notes.append(f"the program ended with exit code {code}")
+    return replace(report, notes=notes, program_exit_code=code)
+
+
+def _check_program_topics(cluster: Cluster) -> tuple[list[str], list[str]]:
+    """The topics of the program, and where their replicas are damaged or differ."""
     from kcluster.cli.verify import check
     from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 
     topics = sorted(
         {each.topic for each in cluster.status().partitions} - {TOPIC, *INTERNAL_TOPICS}
     )
-    if not topics:
-        return False, []
-    names = ", ".join(topics[:TOPICS_NAMED]) + (", ..." if len(topics) > TOPICS_NAMED else "")
-    damage = [each for each in check(cluster.name).damage if each.topic in topics]
-    if damage:
-        return True, [
-            f"{each.topic}-{each.partition} on broker {each.broker}: {each.what}" for each in damage
-        ]
-    return False, [
-        f"topics of the program ({names}): all replicas are equal and undamaged; only the program"
-        " knows which records were acknowledged"
+    return topics, [
+        f"{each.topic}-{each.partition} on broker {each.broker}: {each.what}"
+        for each in (check(cluster.name).damage if topics else ())
+        if each.topic in topics
     ]
 
 
-def _note(seconds: float, command: str, problem: str) -> None:
-    output.note(f"{seconds:6.1f} s  {command}" + (f"   ({problem})" if problem else ""))
+def _note(load: Load, at_ms: int, command: str, problem: str) -> None:
+    """Print a step with the time of day, as in causes, and the time on the page's time line."""
+    from kcluster.chaos.load import time_of_day
+
+    when = f"{time_of_day(at_ms)} {(at_ms - load.meter.begun_ms) / 1000:7,.3f} s"
+    output.note(f"{when}  {command}" + (f"   ({problem})" if problem else ""))
 
 
-def _end(program: subprocess.Popen[bytes]) -> int:
-    """End the program if it still runs. Its exit code; 0 if it had to be ended."""
+def _end(program: subprocess.Popen[bytes]) -> int | None:
+    """End the program if it still runs. Its exit code; None if it had to be ended."""
     status = program.poll()
     if status is not None:
         return exit_code(status)
@@ -199,7 +223,7 @@ def _end(program: subprocess.Popen[bytes]) -> int:
     except subprocess.TimeoutExpired:
         program.kill()
         program.wait()
-    return 0
+    return None
 
 
 def ls(output_format: OutputFormat = Format.TABLE) -> None:

@@ -129,8 +129,8 @@ def kill_broker(
     """Kill brokers or the coordinator.
 
     A killed process stays down until you start it, or until the time of --restart-after has
-    passed. The exit code is 124 when the step that --wait names is not reached in time, and 11
-    when --check finds lost, duplicated or reordered records.
+    passed. The exit code is 124 when the step that --wait names is not reached in time. It is 11
+    when --check finds lost, duplicated or reordered records, whatever else has failed.
 
     \b
     kcluster kill-broker 2
@@ -294,6 +294,8 @@ class _Run:
         if self._kills or report is not None:
             self._print(report)
         if report is not None and report.exit_code == EXIT_CHECK_FAILED:
+            if problem is not None:
+                output.error(problem)
             return EXIT_CHECK_FAILED
         if problem is not None:
             raise problem

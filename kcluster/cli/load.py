@@ -123,9 +123,9 @@ def load(
     """Write and read records, and report lost ones.
 
     You can kill brokers while it runs. At the end it reads every replica. The exit code is 11 if an
-    acknowledged record is missing, or if records are duplicated or out of order although Kafka's
-    guarantees exclude that. With --transactions, it is also 11 if a transaction is committed only
-    in part, or if a record of an aborted one can be read.
+    acknowledged record is missing, also where --acks 1 allows that, or if records are duplicated or
+    out of order although Kafka's guarantees exclude that. With --transactions, it is also 11 if a
+    transaction is committed only in part, or if a record of an aborted one can be read.
 
     `kcluster chaos report` shows the result again, also as a page with a time line.
 

@@ -10,18 +10,29 @@ from typing import Final
 
 import msgspec
 
+from kcluster.chaos.faults import effect_ms
 from kcluster.cli.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
 from kcluster.errors import UsageError
 from kcluster.interpreter import command, environment
 from kcluster.observe.snapshot import ClusterSnapshot, ask_snapshot
+from kcluster.processes.journal import last_events
+from kcluster.processes.workdir import locate
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
+from kcluster.wire.events import ClusterEvent
 
 LOOK_S: Final = 0.1
 """How often states are compared with the conditions of steps."""
 
 END_S: Final = 30.0
 """How long a command may go on when the scenario is over."""
+
+EVENTS_FIRST: Final = 256
+"""How many events are read at first to find those of a command."""
+
+
+def _wall_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 class Due(msgspec.Struct):
@@ -39,9 +50,10 @@ class Steps:
         cluster: str,
         topic: str,
         seed: int,
-        note: Callable[[float, str, str], None],
+        note: Callable[[int, str, str], None],
     ) -> None:
-        """`note` gets the time, each command, and why it failed, or an empty text."""
+        """`note` is called for each command: with the wall clock time in ms at which it took
+        effect, its text, and why it failed, or an empty text."""
         self._cluster = cluster
         self._topic = topic
         self._random = Random(seed)
@@ -90,20 +102,31 @@ class Steps:
         return ask_snapshot(self._control, self._servers)
 
     def _run(self, text: str, is_over: Callable[[], bool]) -> None:
-        began_s = time.monotonic() - self._begun
+        started_ms = _wall_ms()
         try:
             words = fill_in(text, self._state(), self._topic, self._random)
         except UsageError as error:
-            self._note(began_s, text, error.what)
+            self._note(started_ms, text, error.what)
             return
-        self._note(began_s, " ".join(words), self._carry_out(words, is_over))
+        problem = self._carry_out(words, is_over)
+        self._note(effect_ms(self._events(started_ms), started_ms), " ".join(words), problem)
+
+    def _events(self, since_ms: int) -> list[ClusterEvent]:
+        """The end of the journal, from before `since_ms` on. Reading all of it would delay the
+        threads of the load."""
+        count = EVENTS_FIRST
+        while True:
+            events = last_events(locate(self._cluster) / "logs", count)
+            if len(events) < count or events[0].at_ms < since_ms:
+                return events
+            count *= 4
 
     def repair(self) -> None:
         """End all faults, and start all brokers that are down."""
         for words in (["heal"], ["start-broker", "--all"]):
             problem = self._carry_out(words, lambda: False)
             if problem:
-                self._note(time.monotonic() - self._begun, " ".join(words), problem)
+                self._note(_wall_ms(), " ".join(words), problem)
 
     def _carry_out(self, words: list[str], is_over: Callable[[], bool]) -> str:
         """Run a command of kcluster. Returns why it failed."""

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from kcluster.chaos import faults as bounds
-from kcluster.chaos.faults import Fault, faults_during
+from kcluster.chaos.faults import Fault, effect_ms, faults_during
 from kcluster.core import traces as t
 from kcluster.model import COORDINATOR
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
@@ -79,3 +79,15 @@ def test_many_faults_that_follow_each_other_closely_become_one() -> None:
     assert sum(fault.times for fault in found) == count
     assert (found[0].begin_ms, found[-1].end_ms) == (0, 500_000 + (count - 1) * 100 + 40)
     assert not any(fault.begin_ms < 400_000 < (fault.end_ms or 0) for fault in found)
+
+
+def test_a_command_takes_effect_when_its_fault_begins_on_the_time_line() -> None:
+    journal = MadeUpJournal()
+    journal.killed(500, 2)
+    journal.ready(2_100, 2)
+    journal.killed(2_500, 1)
+    _, fault = faults_during(journal.events, NOON_MS, 10_000, clock)
+    assert effect_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
+    assert effect_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
+    journal.ready(3_400, 1)
+    assert effect_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_400

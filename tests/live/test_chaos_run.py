@@ -47,3 +47,4 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     assert report["acknowledged"] > 100
     [note] = [note for note in report["notes"] if "theirs" in note]
     assert "all replicas are equal" in note
+    assert report["program_exit_code"] == 3
