@@ -112,7 +112,7 @@ def _logs_and_clients(broker: BrokerStatus, width: int) -> str:
 
 
 def _flow(name: str, samples: list[float], traffic: Traffic, width: int, symbols: Symbols) -> Line:
-    text = figures.rate(samples[-1] if samples else 0.0)
+    text = figures.rate(samples[-1] if samples else None)
     return ((f"{name} ", "label"), *spark(samples, traffic, width, symbols), (f"  {text:>10}", ""))
 
 

@@ -115,6 +115,7 @@ def _look_up(
 ) -> None:
     """Compute the new offsets, and ask whether to set them."""
     committed = dict(group.course.samples[-1].committed) if group.course.samples else {}
+    deleted = group.course.deleted
 
     def look_up() -> dict[TopicPartition, int]:
         with Admin(cluster=host.view.name, timeout_ms=GROUPS_MS) as admin:
@@ -139,17 +140,23 @@ def _look_up(
             f"{group.name}: the offsets of {counted(len(changed), 'partition')} were moved", act,
         )  # fmt: skip
         host.ask(confirm(
-            f"move the offsets of {group.name}?", preview(committed, changed),
+            f"move the offsets of {group.name}?", preview(committed, changed, deleted),
             "yes, move them", lambda: host.do(action),
         ))  # fmt: skip
 
     host.work(look_up, show)
 
 
-def preview(before: Mapping[TopicPartition, int], after: Mapping[TopicPartition, int]) -> list[str]:
-    """What a reset changes, a line for each partition, and what it means for the readers."""
-    again = sum(max(0, before[tp] - at) for tp, at in after.items() if tp in before)
-    skipped = sum(max(0, at - before[tp]) for tp, at in after.items() if tp in before)
+def preview(
+    before: Mapping[TopicPartition, int],
+    after: Mapping[TopicPartition, int],
+    deleted: Mapping[TopicPartition, int],
+) -> list[str]:
+    """What a reset changes, a line for each partition, and what it means for the readers.
+    `deleted` counts the unread records that are gone, and so cannot be skipped."""
+    moves = {tp: at - before[tp] for tp, at in after.items() if tp in before}
+    again = sum(max(0, -by) for by in moves.values())
+    skipped = sum(max(0, by - deleted.get(tp, 0)) for tp, by in moves.items())
     lines = [
         f"{clean(str(tp))}: {before.get(tp, 'no offset')} → {at}"
         for tp, at in sorted(after.items())[:PARTITIONS_SHOWN]

@@ -3,13 +3,16 @@
 Members commit their offsets every few seconds, so the lag of a healthy group rises between two
 commits and falls at each. Rates are therefore measured from one commit to another, and the lag is
 judged by its lowest values.
+
+Records below the log start are deleted. They are no lag, and a group whose committed offset jumps
+over them has not read them.
 """
 
 from __future__ import annotations
 
 import itertools
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from kcluster.model import TopicPartition
@@ -40,11 +43,27 @@ class Sample(NamedTuple):
     committed: Mapping[TopicPartition, int]
     ends: Mapping[TopicPartition, int]
     """The high watermarks. Partitions without a leader are missing."""
-    lag: int
-    read: int
+    starts: Mapping[TopicPartition, int]
+    """The log start offsets. Those that are 0 or not known are missing."""
+    lag: int = 0
+    read: int = 0
     """How many records the group has read since the first sample."""
-    written: int
+    written: int = 0
     """How many records were written to its partitions since the first sample."""
+
+    def position(self, tp: TopicPartition) -> int:
+        """The first offset that the group can still read."""
+        return max(self.committed[tp], self.starts.get(tp, 0))
+
+    def lag_of(self, tp: TopicPartition) -> int | None:
+        if tp not in self.committed or tp not in self.ends:
+            return None
+        return max(0, self.ends[tp] - self.position(tp))
+
+    def read_since(self, before: Sample, tp: TopicPartition) -> int:
+        """How many records of the partition the group has read since the sample `before`."""
+        at = self.committed[tp]
+        return max(0, at - max(before.committed.get(tp, at), self.starts.get(tp, 0)))
 
 
 class Outlook(NamedTuple):
@@ -72,23 +91,32 @@ class Course:
         at_ms: int,
         committed: Mapping[TopicPartition, int],
         ends: Mapping[TopicPartition, int],
+        starts: Mapping[TopicPartition, int],
     ) -> None:
+        """`ends` are the high watermarks, and `starts` the log start offsets."""
+        if self.lag is None:
+            self.samples.clear()  # What a group reads before its first commit is not known.
         last = self.samples[-1] if self.samples else None
-        if last is not None and (committed, ends) == (last.committed, last.ends):
+        if last is not None and (committed, ends, starts) == (
+            last.committed,
+            last.ends,
+            last.starts,
+        ):
             self._append(last._replace(at_ms=at_ms))  # The samples share their offsets.
             return
-        lag = sum(max(0, ends[tp] - at) for tp, at in committed.items() if tp in ends)
+        now = Sample(at_ms, committed, ends, starts)
+        lag = sum(now.lag_of(tp) or 0 for tp in committed)
         read = written = 0
         if last is not None:
             before, ends_before = last.committed, last.ends
             if any(at < before.get(tp, 0) for tp, at in committed.items()):
                 self.samples.clear()  # The offsets were reset, which is not reading.
             else:
-                read = last.read + sum(at - before.get(tp, at) for tp, at in committed.items())
+                read = last.read + sum(now.read_since(last, tp) for tp in committed)
                 written = last.written + sum(
                     max(0, at - ends_before.get(tp, at)) for tp, at in ends.items()
                 )
-        self._append(Sample(at_ms, committed, ends, lag, read, written))
+        self._append(now._replace(lag=lag, read=read, written=written))
 
     def _append(self, sample: Sample) -> None:
         at_ms, lag = sample.at_ms, sample.lag
@@ -121,10 +149,16 @@ class Course:
         return "warn" if self.lag and not self.keeps_up else ""
 
     def lag_of(self, tp: TopicPartition) -> int | None:
-        last = self.samples[-1] if self.samples else None
-        if last is None or tp not in last.committed or tp not in last.ends:
-            return None
-        return max(0, last.ends[tp] - last.committed[tp])
+        return self.samples[-1].lag_of(tp) if self.samples else None
+
+    @property
+    def deleted(self) -> dict[TopicPartition, int]:
+        """How many records were deleted before the group read them, where there are any."""
+        if not self.samples:
+            return {}
+        last = self.samples[-1]
+        counts = ((tp, last.position(tp) - at) for tp, at in last.committed.items())
+        return {tp: count for tp, count in counts if count}
 
     def cells(self, count: int) -> list[int | None]:
         """The lag in the last `count` cells of the graph, the newest last. None where there was no
@@ -156,9 +190,17 @@ class Course:
 
     def read_of(self, tp: TopicPartition) -> float | None:
         """The rate at which the group reads this partition, in records a second."""
-        return _rate([
-            (each.at_ms, each.committed[tp]) for each in self.samples if tp in each.committed
-        ])  # fmt: skip
+        samples = [each for each in self.samples if tp in each.committed]
+        steps = (now.read_since(before, tp) for before, now in itertools.pairwise(samples))
+        totals = itertools.accumulate(steps, initial=0)
+        return _rate([(each.at_ms, read) for each, read in zip(samples, totals, strict=False)])
+
+    def read_of_all(self, partitions: Iterable[TopicPartition]) -> float | None:
+        """The sum of the rates of those partitions that have a committed offset. None if there is
+        none, or while one of the rates is not known."""
+        committed = self.samples[-1].committed if self.samples else {}
+        rates = [self.read_of(tp) for tp in partitions if tp in committed]
+        return None if not rates or None in rates else sum(filter(None, rates))
 
     def is_stuck(self, tp: TopicPartition) -> bool:
         """Whether nobody reads this partition although it has unread records."""
@@ -168,20 +210,20 @@ class Course:
             last.at_ms - first.at_ms >= STUCK_MS
             and at is not None
             and at == last.committed.get(tp)
-            and at < first.ends.get(tp, 0)
+            and last.position(tp) < first.ends.get(tp, 0)
         )
 
     @property
     def growth_per_s(self) -> float:
         """By how many records the lag grows in a second; negative while it shrinks. It is measured
-        from the lowest lag of the first half of the samples to that of the second half."""
+        from the lowest lag of the first half of the samples to that of the second half. Records
+        that are deleted in that time do not bring the group nearer to the producers."""
         half = len(self.samples) // 2
         if not half:
             return 0.0
-        samples = list(self.samples)
-        first = min(samples[:half], key=lambda each: each.lag)
-        last = min(samples[half:], key=lambda each: each.lag)
-        return 1000 * (last.lag - first.lag) / max(1, last.at_ms - first.at_ms)
+        points = [(each.written - each.read, each.at_ms) for each in self.samples]
+        (first, first_ms), (last, last_ms) = min(points[:half]), min(points[half:])
+        return 1000 * (last - first) / max(1, last_ms - first_ms)
 
     @property
     def is_growing(self) -> bool:
@@ -204,6 +246,8 @@ class Course:
         lag = self.lag
         if lag is None:
             return Outlook("", "it has not committed an offset yet", "dim")
+        if lag == 0 and self.deleted:
+            return Outlook("none left", "no records are left for it to read", "warn")
         if self.keeps_up and self.read_per_s:
             return Outlook("keeps up", "it keeps up with the producers", "good")
         if lag == 0:

@@ -11,7 +11,7 @@ from kcluster.model import TopicPartition, counted
 from kcluster.tui import figures
 from kcluster.tui.group_course import CELL_MS, Course
 from kcluster.tui.group_watch import REBALANCES, GroupWatch, WatchedGroup
-from kcluster.tui.group_why import idle, name, why
+from kcluster.tui.group_why import deleted, idle, name, why
 from kcluster.tui.lines import Line, Row, clean, cut, left, right
 from kcluster.tui.symbols import Symbols, block
 
@@ -77,8 +77,8 @@ def rate(per_s: float | None) -> str:
 def summary(
     group: WatchedGroup, watch: GroupWatch, width: int, symbols: Symbols, *, tall: int = 1
 ) -> list[Line]:
-    """State, lag and outlook, why the group is behind, and why members are idle. `tall` is the
-    height of the graph."""
+    """State, lag and outlook, why the group is behind, what it has missed, and why members are
+    idle. `tall` is the height of the graph."""
     word, style = state(group)
     course = group.course
     assignor = clean(group.described.protocol) if group.described is not None else ""
@@ -105,6 +105,8 @@ def summary(
     rows += _labelled("catches up", outlook.text, width, outlook.style)
     if text := why(group, watch):
         rows += _labelled("why", text, width)
+    if text := deleted(group):
+        rows += _labelled("missed", text, width, "warn")
     if text := idle(group):
         rows += _labelled("idle", text, width)
     return rows
@@ -212,9 +214,10 @@ def _member_line(row: GroupRow, group: WatchedGroup, width: int) -> Line:
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
     facts = f"  {counted(len(own), 'partition')}{host}" if own else f"  idle{host}"
     text.add(left(facts, 2 * OFFSET), "" if own else "warn")
-    lag = sum(course.lag_of(tp) or 0 for tp in own)
-    text.add(right(figures.count(lag) if own else figures.NONE, LAG), "warn" if lag else "")
-    text.add(right(rate(sum(course.read_of(tp) or 0 for tp in own)), RATE))
+    lags = [lag for tp in own if (lag := course.lag_of(tp)) is not None]
+    lag = sum(lags) if lags else None
+    text.add(right(figures.count(lag), LAG), "warn" if lag else "")
+    text.add(right(rate(course.read_of_all(own) if own else 0), RATE))
     return text.line()
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import itertools
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -20,7 +20,7 @@ from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
 from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.model import TopicPartition
-from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.group_course import NOBODY_READS, Course, Outlook
 
 EVERY_S: Final = 1.0
@@ -104,9 +104,11 @@ class WatchedGroup:
 
     def describe(self, group: Group) -> None:
         before = self.described
-        if before is None or {m.member for m in before.members} != {
-            m.member for m in group.members
-        }:
+        if (
+            before is None
+            or {m.member for m in before.members} != {m.member for m in group.members}
+            or (before.state in REBALANCES and group.state not in REBALANCES)
+        ):
             self.course.restart()
         self.described, self.state = group, group.state
 
@@ -173,13 +175,20 @@ class GroupWatch:
         for group in found.described:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.describe(group)
-        ends = _high_watermarks({tp for each in found.committed.values() for tp in each}, self)
+        read = {tp for each in found.committed.values() for tp in each}
+        logs = {tp: log for tp in read if (log := self._leader(tp)) is not None}
+        ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
+        starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
         for name, committed in found.committed.items():
             watched = self.groups.get(name)
             if watched is None:
                 continue
-            own = {tp: ends[tp] for tp in committed if tp in ends}
-            watched.course.add(found.at_ms, committed, own)
+            watched.course.add(
+                found.at_ms,
+                committed,
+                {tp: ends[tp] for tp in committed if tp in ends},
+                {tp: starts[tp] for tp in committed if tp in starts},
+            )
             watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
             if watched.state not in REBALANCES:
                 watched.rebalances_since_ms = None
@@ -199,16 +208,11 @@ class GroupWatch:
 
     def high_watermark(self, tp: TopicPartition) -> int | None:
         """Where consumers read up to; None while the partition has no leader that answers."""
+        leader = self._leader(tp)
+        return leader.high_watermark if leader is not None else None
+
+    def _leader(self, tp: TopicPartition) -> ReplicaStatus | None:
         status = self.partitions.get(tp)
-        if status is None or status.is_offline:
+        if status is None:
             return None
-        return next(
-            (each.high_watermark for each in status.replicas if each.broker == status.leader), None
-        )
-
-
-def _high_watermarks(
-    partitions: Iterable[TopicPartition], watch: GroupWatch
-) -> dict[TopicPartition, int]:
-    found = {tp: watch.high_watermark(tp) for tp in partitions}
-    return {tp: at for tp, at in found.items() if at is not None}
+        return next((each for each in status.replicas if each.broker == status.leader), None)

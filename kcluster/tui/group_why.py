@@ -129,6 +129,17 @@ def _speed(group: WatchedGroup) -> str:
     return f"{rates}; {advice}"
 
 
+def deleted(group: WatchedGroup) -> str:
+    """How many records retention or `topic trim` has taken from the group; "" if none."""
+    counts = group.course.deleted
+    total = sum(counts.values())
+    if not total:
+        return ""
+    were, they = ("was", "it") if total == 1 else ("were", "they")
+    text = f"{counted(total, 'record')} {were} deleted before {they} {were} read"
+    return f"{text}: {names(sorted(counts))}"
+
+
 def idle(group: WatchedGroup) -> str:
     """Why some members have no partitions; "" if all have some."""
     members = group.members

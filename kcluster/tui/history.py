@@ -33,12 +33,13 @@ class Traffic:
     _cpu: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=CPU_STEPS + 1))
 
     @property
-    def rate_in(self) -> float:
-        return self.bytes_in[-1] if self.bytes_in else 0.0
+    def rate_in(self) -> float | None:
+        """None before the first sample, like `rate_out`."""
+        return self.bytes_in[-1] if self.bytes_in else None
 
     @property
-    def rate_out(self) -> float:
-        return self.bytes_out[-1] if self.bytes_out else 0.0
+    def rate_out(self) -> float | None:
+        return self.bytes_out[-1] if self.bytes_out else None
 
     def update(self, status: BrokerStatus | CoordinatorStatus, at_ms: int) -> None:
         counters = status.counters if isinstance(status, BrokerStatus) else None

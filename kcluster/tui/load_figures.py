@@ -13,8 +13,8 @@ class LoadState:
     phase: str = "off"
     """off, starting, running, ending (it reads all records back), over or failed."""
     figures: Figures | None = None
-    rate: float = 0.0
-    """Records per second."""
+    rate: float | None = None
+    """Records per second. None until the load has reported twice."""
     report: Verdict | None = None
     problem: str = ""
     command: str = ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from kcluster.model import COORDINATOR
 from kcluster.observe.held_back_texts import by_transaction
@@ -52,8 +52,8 @@ def health(view: View, width: int) -> Line:
     elif view.is_read_only:
         row.add("  ").add("read-only", "dim")
     end = Row()
-    total_in = sum(view.traffic[b.id].rate_in for b in snapshot.brokers)
-    total_out = sum(view.traffic[b.id].rate_out for b in snapshot.brokers)
+    total_in = _total(view.traffic[b.id].rate_in for b in snapshot.brokers)
+    total_out = _total(view.traffic[b.id].rate_out for b in snapshot.brokers)
     if is_wide:
         end.add(f"in {figures.rate(total_in)}  out {figures.rate(total_out)}  up ")
     else:
@@ -64,6 +64,12 @@ def health(view: View, width: int) -> Line:
     if row.width + 2 + end.width <= width:
         row.gap(width - end.width).extend(end.line())
     return row.line(width)
+
+
+def _total(rates: Iterable[float | None]) -> float | None:
+    """The sum of the rates that are known; None if none is."""
+    known = [rate for rate in rates if rate is not None]
+    return sum(known) if known else None
 
 
 def _faults(faults: Sequence[ActiveFault], width: int) -> str:
@@ -187,7 +193,8 @@ def _load(view: View, state: LoadState) -> list[Span]:
     if latest is None:
         return spans or [(f" {state.phase}", "warn")]
     if state.phase != "ending":
-        spans.append((f" {figures.count(round(state.rate))} rec/s   ", ""))
+        rate = None if state.rate is None else round(state.rate)
+        spans.append((f" {figures.count(rate)} rec/s   ", ""))
     spans.append((f"acknowledged {latest.acknowledged:,}   ", ""))
     if latest.failed or latest.unknown:
         spans.append((f"failed {latest.failed:,} unknown {latest.unknown:,}   ", "warn"))

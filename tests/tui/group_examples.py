@@ -45,15 +45,18 @@ def snapshot(
     *,
     offline: Collection[TopicPartition] = (),
     held_back: Mapping[TopicPartition, tuple[int, HeldBack]] | None = None,
+    start: int = 0,
 ) -> ClusterSnapshot:
-    """`held_back`: the last stable offset and the transaction, by partition."""
+    """`held_back`: the last stable offset and the transaction, by partition. `start`: the log start
+    offset of all partitions."""
     found = []
     for tp, end in sorted(ends.items()):
         stable, held = (held_back or {}).get(tp, (end, None))
         leader = -1 if tp in offline else 1
         found.append(PartitionStatus(
             tp.topic, tp.partition, leader, 1, [1, 2], [],
-            [ReplicaStatus(1, "leader", 0, end, end), ReplicaStatus(2, "in-sync", 0, end, end)],
+            [ReplicaStatus(1, "leader", start, end, end),
+             ReplicaStatus(2, "in-sync", start, end, end)],
             last_stable_offset=stable, held_back=held,
         ))  # fmt: skip
     return msgspec.structs.replace(SOUND, partitions=found)

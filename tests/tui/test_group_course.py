@@ -19,7 +19,7 @@ def course(
     for second in range(seconds + 1):
         end = 1_000_000 + written * second
         until = min(second, seconds - stops) // every_s * every_s
-        found.add(second * 1000, {TP: min(end, 1_000_000 - lag + read * until)}, {TP: end})
+        found.add(second * 1000, {TP: min(end, 1_000_000 - lag + read * until)}, {TP: end}, {})
     return found
 
 
@@ -56,7 +56,7 @@ def test_the_forecast_says_when_a_group_will_have_caught_up(
 
 def test_a_group_without_committed_offsets_has_no_lag() -> None:
     found = Course()
-    found.add(0, {}, {})
+    found.add(0, {}, {}, {})
     assert found.lag is None
     assert found.outlook().text == "it has not committed an offset yet"
 
@@ -69,16 +69,47 @@ def test_only_a_lag_that_stays_above_its_earlier_level_is_growing() -> None:
 
 def test_a_reset_is_not_taken_for_reading() -> None:
     found = course(written=0, read=0, lag=10)
-    found.add(31_000, {TP: 500}, {TP: 1_000_000})
-    found.add(32_000, {TP: 500}, {TP: 1_000_000})
+    found.add(31_000, {TP: 500}, {TP: 1_000_000}, {})
+    found.add(32_000, {TP: 500}, {TP: 1_000_000}, {})
     assert found.lag == 999_500
     assert found.read_per_s is None
+
+
+def test_the_rate_of_a_new_group_is_measured_from_its_first_commit() -> None:
+    found, rates = Course(), []
+    for second in range(30):
+        committed = {TP: second // 5 * 500} if second >= 10 else {}
+        found.add(second * 1000, committed, {TP: 9_000}, {})
+        rates.append(found.read_per_s)
+    assert set(rates[:16]) == {None}
+    assert all(rates[16:])
+    assert rates[-1] == 100
+
+
+@pytest.mark.parametrize("jumps_at", [10, 12])
+def test_a_jump_over_deleted_records_is_not_reading(jumps_at: int) -> None:
+    """Producers write twice as fast as the group reads. 50,000 records are deleted at second 10."""
+    found = Course()
+    for second in range(16):
+        at = 10 * second if second < jumps_at else 50_000 + 10 * (second - jumps_at + 1)
+        start = {TP: 50_000} if second >= 10 else {}
+        found.add(second * 1000, {TP: at}, {TP: 60_000 + 20 * second}, start)
+    assert found.read_per_s == found.read_of(TP) == pytest.approx(10, abs=2)
+    assert found.outlook().text == "never: it reads slower than producers write"
+
+
+def test_a_partition_whose_unread_records_are_all_deleted_is_not_stuck() -> None:
+    found = Course()
+    for second in range(16):
+        found.add(second * 1000, {TP: 10}, {TP: 70}, {TP: 70})
+    assert (found.lag, found.deleted, found.is_stuck(TP)) == (0, {TP: 60}, False)
+    assert found.outlook().text == "no records are left for it to read"
 
 
 def test_the_graph_has_gaps_where_nobody_watched() -> None:
     found = Course()
     for cell, lag in ((0, 5), (0, 9), (1, 7), (4, 3)):
-        found.add(cell * CELL_MS + lag, {TP: 100 - lag}, {TP: 100})
+        found.add(cell * CELL_MS + lag, {TP: 100 - lag}, {TP: 100}, {})
     assert found.cells(6) == [None, 5, 7, None, None, 3]
 
 
@@ -100,6 +131,6 @@ def test_durations_have_two_units_at_most(seconds: float, text: str) -> None:
 def test_samples_without_a_change_share_their_offsets() -> None:
     tp, found = TopicPartition("orders", 0), Course()
     for second in range(10):
-        found.add(second * 1000, {tp: 5}, {tp: 7})
+        found.add(second * 1000, {tp: 5}, {tp: 7}, {})
     assert len({id(each.committed) for each in found.samples}) == 1
     assert (found.lag, found.read_per_s, len(found.samples)) == (2, 0, 10)

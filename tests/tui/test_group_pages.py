@@ -10,7 +10,7 @@ import pytest
 
 from kcluster.client_core.places import From, Place
 from kcluster.model import TopicPartition
-from kcluster.tui import group_actions
+from kcluster.tui import group_actions, group_rows
 from kcluster.tui.app import Top
 from kcluster.tui.dialog import Form, Menu
 from kcluster.tui.frame import BROKERS_LINE
@@ -20,6 +20,7 @@ from kcluster.tui.lines import plain, width_of
 from kcluster.tui.page import Page
 from kcluster.tui.pages.group import OneGroup
 from kcluster.tui.pages.groups import Groups
+from kcluster.tui.symbols import ASCII
 from tests.tui import examples, group_examples
 from tests.tui.picturing import text_of
 from tests.tui.test_pictures import assert_golden
@@ -79,6 +80,49 @@ def test_partitions_are_ordered_by_lag_across_members() -> None:
     ]
     assert len(rows) == 12
     assert "kcluster …000001" in next(line for line in lines if "orders-11" in line)
+
+
+def rows_of(watch: GroupWatch, name: str) -> list[list[str]]:
+    """The words in the rows of the members and partitions of a group."""
+    group = watch.groups[name]
+    return [
+        plain(group_rows.line(row, group, watch, 78, ASCII)).split()
+        for row in group_rows.by_member(group)
+    ]
+
+
+@pytest.mark.parametrize(("seconds", "rate"), [(3, "-"), (8, "100")])
+def test_a_member_has_no_rate_until_it_is_measured(seconds: int, rate: str) -> None:
+    member = group_examples.member(1, group_examples.partitions("orders", 2))
+    reading = group_examples.Reading(group_examples.group("new", [member]), read=50, lag=500)
+    assert rows_of(group_examples.watched(reading, seconds=seconds), "new")[0][-1] == rate
+
+
+def test_a_rebalance_does_not_count_as_time_in_which_members_read_nothing() -> None:
+    [tp] = own = group_examples.partitions("orders", 1)
+    watch = group_examples.watched(group_examples.Reading(group_examples.group("g", []), own=own))
+    for second in range(8):  # The rebalance takes 3 s, and the first commit comes 5 s after it.
+        state = "PreparingRebalance" if second < 3 else "Stable"
+        group = group_examples.group("g", [group_examples.member(1, own)], state)
+        found = Found(121_000 + second * 1000, None, {"g": {tp: group_examples.START}}, [group])
+        watch.take(found, group_examples.snapshot({tp: 2 * group_examples.START}))
+    assert rows_of(watch, "g")[0][-1] == "-"
+
+
+def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
+    [tp] = own = group_examples.partitions("orders", 1)
+    watch = group_examples.watched(group_examples.Reading(group_examples.group("g", []), own=own))
+    at = group_examples.START
+    watch.take(
+        Found(121_000, None, {"g": {tp: at}}, []),
+        group_examples.snapshot({tp: at + 100}, start=at + 60),
+    )
+    assert watch.groups["g"].course.lag == 40
+    assert [row[4 if row[0] == "no" else 3] for row in rows_of(watch, "g")] == ["40", "40"]
+    text = shown((80, 24), [], watch)
+    assert "60 records were deleted before they were read: orders-0" in text
+    preview = group_actions.preview({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
+    assert preview[-1] == "40 records will be skipped"
 
 
 def test_a_screen_without_groups_says_how_to_create_one() -> None:
@@ -200,10 +244,12 @@ def test_a_wrong_position_is_explained_in_the_form() -> None:
 
 def test_a_question_lists_a_few_partitions_and_sums_up_the_others() -> None:
     orders = group_examples.partitions("orders", 12)
-    lines = group_actions.preview(dict.fromkeys(orders[1:], 100), dict.fromkeys(orders, 90))
+    lines = group_actions.preview(dict.fromkeys(orders[1:], 100), dict.fromkeys(orders, 90), {})
     assert lines[:2] == ["orders-0: no offset → 90", "orders-1: 100 → 90"]
     assert lines[8:] == ["and 4 other partitions", "110 records will be read again"]
-    assert group_actions.preview({orders[0]: 5}, {orders[0]: 9})[1] == "4 records will be skipped"
+    assert (
+        group_actions.preview({orders[0]: 5}, {orders[0]: 9}, {})[1] == "4 records will be skipped"
+    )
 
 
 def test_a_group_is_deleted_after_a_question(monkeypatch: pytest.MonkeyPatch) -> None:

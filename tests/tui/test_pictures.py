@@ -80,6 +80,14 @@ def test_active_faults_stand_in_the_header_and_above_the_menu_that_ends_them() -
     assert "h    end all faults" in menu
 
 
+def test_rates_that_are_not_known_yet_are_not_shown_as_zero() -> None:
+    view = View("dev")
+    view.update(Update(examples.snapshot(second=5), []))
+    text = "\n".join(map(plain, draw(view, 160, 45)))
+    assert "in -  out -" in text
+    assert "B/s" not in text
+
+
 def test_a_cluster_without_topics_says_where_clients_connect() -> None:
     view = View("dev")
     empty = msgspec.structs.replace(examples.snapshot(), partitions=[])

@@ -127,7 +127,8 @@ class Groups(ListPage[WatchedGroup]):
         text.add(right(members, MEMBERS))
         text.add(right(figures.count(course.lag), LAG), course.lag_style).add("  ")
         text.extend(group_rows.graph(course, graph, self.view.symbols)[0])
-        text.add(right(group_rows.rate(course.read_per_s if row.members else 0.0), RATE))
+        is_empty = row.described is not None and not row.members
+        text.add(right(group_rows.rate(0.0 if is_empty else course.read_per_s), RATE))
         outlook = row.outlook()
         text.add("  " + left(outlook.brief, OUTLOOK - 2), outlook.style)
         if reason:
