@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 
 from kcluster.tui import figures
-from kcluster.tui.lines import Line, Row, box, clean, cut, left
+from kcluster.tui.lines import Line, Row, box, clean, cut, cut_partition, left, width_of
 from kcluster.tui.view import View
 from kcluster.wire.events import NO_BROKER, ClusterEvent
 
@@ -26,6 +26,9 @@ FOLDED_EVENTS = frozenset({"GroupsLoaded"})
 
 COMMAND = "command"
 """The type of events about what this screen did itself."""
+
+SUBJECT, SUBJECT_NARROW = 21, 14
+"""The width of the column for what an event is about. The first fits `__consumer_offsets-11`."""
 
 STYLES = {
     "chaos": "bad", "process": "warn", "broker": "warn", "election": "leader", "isr": "warn",
@@ -78,11 +81,16 @@ def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     subject = (
         "this screen" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
     )
-    row.add(left(clean(subject), 20 if is_wide else 14) + " ")
     after = f" +{more} more" if more else ""
     text = clean(event.text)
     if is_wide and event.process >= 0 and event.topic:
         text += f"   by broker {event.process}"
+    # A long subject takes the room that the text does not need.
+    subject, usual = clean(subject), SUBJECT if is_wide else SUBJECT_NARROW
+    wide = max(usual, min(width_of(subject), width - row.width - 1 - width_of(text + after)))
+    if event.topic and event.partition >= 0:
+        subject = cut_partition(event.topic, event.partition, wide)
+    row.add(left(subject, wide) + " ")
     row.add(cut(text, max(8, width - row.width - len(after)), view.symbols.more),
             "cursor" if event.type == COMMAND else "")  # fmt: skip
     row.add(after, "dim")

@@ -12,7 +12,7 @@ from kcluster.tui import figures
 from kcluster.tui.group_course import CELL_MS, Course
 from kcluster.tui.group_watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import deleted, idle, name, why
-from kcluster.tui.lines import Line, Row, clean, cut, left, right
+from kcluster.tui.lines import Line, Row, clean, cut_partition, left, right, width_of
 from kcluster.tui.symbols import Symbols, block
 
 LABEL = 12
@@ -27,7 +27,7 @@ LOW = 10
 ASSIGNOR_FROM = 100
 """A summary of this width also names the assignor."""
 
-NAME_MIN, NAME_MAX = 18, 48
+NAME_MIN, NAME_USUAL = 18, 48
 OFFSET, LAG, RATE = 13, 8, 9
 """The widths of the columns for offsets, lag and rate."""
 
@@ -158,12 +158,20 @@ def by_lag(group: WatchedGroup) -> list[GroupRow]:
     ]
 
 
-def name_width(width: int) -> int:
-    return max(NAME_MIN, min(NAME_MAX, width - 2 * OFFSET - LAG - RATE - 12))
+def longest_name(group: WatchedGroup) -> int:
+    """The width that the names of the members and the indented partitions need."""
+    names = [*map(name, group.members), *(f"  {tp} " for tp in group.partitions)]
+    return max(map(width_of, names), default=0)
 
 
-def head(width: int) -> Line:
-    row = Row().add(left("MEMBER, PARTITION", name_width(width)))
+def _name_width(width: int, longest: int) -> int:
+    """A long name takes the room of the bars."""
+    rest = width - 2 * OFFSET - LAG - RATE
+    return max(NAME_MIN, min(NAME_USUAL, rest - 12), min(longest, rest))
+
+
+def head(width: int, longest: int) -> Line:
+    row = Row().add(left("MEMBER, PARTITION", _name_width(width, longest)))
     row.add(right("COMMITTED", OFFSET)).add(right("LOG END", OFFSET))
     return row.add(right("LAG", LAG)).add(right("READS/s", RATE)).line(base="dim")
 
@@ -173,21 +181,21 @@ def line(
     group: WatchedGroup,
     watch: GroupWatch,
     width: int,
+    longest: int,
     symbols: Symbols,
     *,
     with_member: bool = False,
 ) -> Line:
-    """`with_member` adds the member to the row of a partition."""
+    """`longest` is the result of `longest_name`. `with_member` adds the member to the row of a
+    partition."""
+    wide = _name_width(width, longest)
     if row.tp is None:
-        return _member_line(row, group, width)
+        return _member_line(row, group, wide)
     tp, course = row.tp, group.course
     committed = course.samples[-1].committed.get(tp) if course.samples else None
     end, lag = watch.high_watermark(tp), course.lag_of(tp)
     indent = "" if with_member else "  "
-    index = f"-{tp.partition}"
-    wide = name_width(width)
-    topic = cut(clean(tp.topic), wide - len(indent) - len(index) - 1)
-    text = Row().add(left(indent + topic + index, wide))
+    text = Row().add(left(indent + cut_partition(*tp, wide - len(indent) - 1), wide))
     text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
     if end is None:
         is_known = tp in watch.partitions
@@ -204,16 +212,15 @@ def line(
     return text.line()
 
 
-def _member_line(row: GroupRow, group: WatchedGroup, width: int) -> Line:
+def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
+    """`wide` is the width of the column for names. Long facts take what the name leaves free."""
     course, member, own = group.course, row.member, row.partitions
-    text = Row()
-    if member is None:
-        text.add(left("no member", name_width(width)), "warn")
-    else:
-        text.add(left(name(member), name_width(width)), "title")
+    who, style = ("no member", "warn") if member is None else (name(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
     facts = f"  {counted(len(own), 'partition')}{host}" if own else f"  idle{host}"
-    text.add(left(facts, 2 * OFFSET), "" if own else "warn")
+    taken = max(0, min(width_of(facts) - 2 * OFFSET, wide - width_of(who)))
+    text = Row().add(left(who, wide - taken), style)
+    text.add(left(facts, 2 * OFFSET + taken), "" if own else "warn")
     lags = [lag for tp in own if (lag := course.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")

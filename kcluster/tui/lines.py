@@ -42,6 +42,20 @@ def cut(text: str, width: int, more: str = "…") -> str:
     return (chop_cells(text, width - width_of(more)) or [""])[0] + more
 
 
+def cut_partition(topic: str, partition: int, width: int, more: str = "…") -> str:
+    """The name of a partition in at most `width` cells. Only its topic is shortened."""
+    number = f"-{partition}"
+    return cut(clean(topic), width - len(number), more) + number
+
+
+def _cut_middle(text: str, width: int) -> str:
+    """Shortens the text to `width` cells, and keeps its beginning and its end."""
+    if width_of(text) <= width:
+        return text
+    end = cut(text[::-1], 2 * width // 3, "")[::-1]
+    return cut(text, width - width_of(end)) + end
+
+
 def left(text: str, width: int) -> str:
     text = cut(text, width)
     return text + " " * (width - width_of(text))
@@ -121,10 +135,11 @@ def box(
     is_active: bool = False,
     title_style: str = "",
 ) -> list[Line]:
-    """Draws a frame of this outer size around the rows. Its upper edge has a title and a hint."""
+    """Draws a frame of this outer size around the rows. Its upper edge has a title and a hint. A
+    long title loses its middle, because numbers stand at its end."""
     edge = "focus" if is_active else "edge"
     inner = width - 2
-    title = cut(f" {title} ", inner - 2)
+    title = _cut_middle(f" {title} ", inner - 2)
     hint = f" {hint} " if hint and width_of(title) + width_of(hint) + 6 <= inner else ""
     rule = symbols.across * (inner - 2 - width_of(title) - width_of(hint))
     title_style = title_style or ("title" if is_active else "label")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tui import figures
-from kcluster.tui.lines import Line, Row, box, clean, cut, left, right
+from kcluster.tui.lines import Line, Row, box, clean, cut_partition, left, right
 from kcluster.tui.partition_rows import PartitionRows
 from kcluster.tui.symbols import Symbols, block
 from kcluster.tui.view import View
@@ -95,7 +95,10 @@ def _columns(
     ids = [broker.id for broker in view.snapshot.brokers]
     longest = max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
     room = inner - 2 - HIGH_WATERMARK
-    name = max(NAME_MIN, min(longest, room - len(ids) * (FULL + 2)))
+    # The cells get the largest form that fits beside short names. Long names get the rest.
+    forms = (FULL, WITHOUT_SIZE + 2, WITHOUT_SIZE, WITHOUT_BAR)
+    form = next((each for each in forms if len(ids) * each <= room - NAME_MIN), LETTER)
+    name = max(NAME_MIN, min(longest, room - len(ids) * form))
     cell = (room - name) // max(1, len(ids))
     shown = len(ids)
     if cell < LETTER:
@@ -123,9 +126,9 @@ def _head(view: View, brokers: list[int], name: int, cell: int) -> Line:
         elif cell >= WITHOUT_SIZE:
             bar = cell - SHORT_REST
             row.add(" ").add(left(f"B{id}", 3), style).add(
-                left("segments" if bar > 9 else "segs", bar - 1), "dim"
+                left("segments" if bar > 9 else "segs", bar + 2), "dim"
             )
-            row.add(right("lag", 6) + " ", "dim")
+            row.add("lag ", "dim")
         elif cell >= WITHOUT_BAR:
             row.add(" ").add(left(f"B{id}", cell - 6), style).add(right("lag", 5), "dim")
         else:
@@ -139,8 +142,7 @@ def _row(
 ) -> Line:  # fmt: skip
     symbols = view.symbols
     row = Row().add(f"{symbols.cursor} " if is_cursor else "  ", "focus")
-    number = f"-{partition.partition}"
-    text = cut(clean(partition.topic), name - len(number), symbols.more) + number
+    text = cut_partition(partition.topic, partition.partition, name, symbols.more)
     style = "bad" if partition.is_offline else "warn" if partition.is_under_replicated else ""
     row.add(left(text, name), "cursor" if is_cursor else style)
     replicas = {replica.broker: replica for replica in partition.replicas}

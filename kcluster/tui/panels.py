@@ -9,7 +9,7 @@ from kcluster.observe.held_back_texts import by_transaction
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
 from kcluster.tui import figures
 from kcluster.tui.history import Traffic
-from kcluster.tui.lines import Line, Row, Span, clean, width_of
+from kcluster.tui.lines import Line, Row, Span, clean, cut, width_of
 from kcluster.tui.load_figures import LoadState
 from kcluster.tui.symbols import Symbols
 from kcluster.tui.view import View
@@ -20,6 +20,9 @@ HEALTH = {
     "degraded": ("DEGRADED", "warn"),
     "unavailable": ("UNAVAILABLE", "bad"),
 }
+
+PART_MIN = 12
+"""The shortest beginning of a problem that is worth showing."""
 
 
 def health(view: View, width: int) -> Line:
@@ -81,7 +84,7 @@ def _faults(faults: Sequence[ActiveFault], width: int) -> str:
 
 def coordinator(view: View, width: int) -> Line:
     """One line about the coordinator, followed by active faults, the problems of the cluster, and
-    transactions that hold consumers back."""
+    transactions that hold consumers back. The coordinator's figures give way to them."""
     snapshot = view.snapshot
     if snapshot is None:
         return Row().line(width)
@@ -95,13 +98,19 @@ def coordinator(view: View, width: int) -> Line:
     row.add(f"{view.coordinator_key} coordinator ", "title" if is_selected else "").add(
         f"{symbol} {state}", style
     )
+    faults = [f"fault {fault.number}: {fault.text}" for fault in snapshot.faults]
+    problems = [*faults, *snapshot.problems, *_waits(snapshot)]
+    details = [f"metadata offset {own.metadata_offset if own.metadata_offset is not None else '?'}"]
     if own.pid:
         cpu = percent(view.traffic.get(COORDINATOR))
-        row.add(f"  pid {own.pid}  cpu {cpu}  rss {figures.size(own.rss)}")
-    row.add(f"  metadata offset {own.metadata_offset if own.metadata_offset is not None else '?'}")
-    faults = [f"fault {fault.number}: {fault.text}" for fault in snapshot.faults]
-    if problems := [*faults, *snapshot.problems, *_waits(snapshot)]:
-        row.add("   ").add(_joined(problems, width - row.width - 3), "warn")
+        details[:0] = [f"pid {own.pid}", f"cpu {cpu}", f"rss {figures.size(own.rss)}"]
+    needed = 3 + width_of("; ".join(problems)) if problems else 0
+    for detail in details:
+        if row.width + 2 + len(detail) + needed > width:
+            break
+        row.add(f"  {detail}")
+    if problems:
+        row.add(f"   {_joined(problems, width - row.width - 3)}", "warn")
     return row.line(width)
 
 
@@ -116,15 +125,18 @@ def _waits(snapshot: ClusterSnapshot) -> list[str]:
 
 
 def _joined(problems: Sequence[str], width: int) -> str:
-    """As many problems as fit, and the number of others."""
+    """As many problems as fit, the last perhaps in part, and the number of others. The text is
+    wider than `width` if not even a part of the first one fits."""
     text = ""
-    for place, problem in enumerate(map(clean, problems)):
-        more = f" (+{len(problems) - place} more)"
-        longer = f"{text}; {problem}" if text else problem
-        room = width if place == len(problems) - 1 else width - len(more)
-        if text and width_of(longer) > room:
-            return text + more
-        text = longer
+    for count, problem in enumerate(map(clean, problems), 1):
+        before = f"{text}; " if text else ""
+        more = f" (+{len(problems) - count} more)" if count < len(problems) else ""
+        room = width - width_of(before) - len(more)
+        if width_of(problem) > room:
+            if text and room < PART_MIN:
+                return f"{text} (+{len(problems) - count + 1} more)"
+            return before + cut(problem, max(room, PART_MIN)) + more
+        text = before + problem
     return text
 
 

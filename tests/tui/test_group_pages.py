@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 
+import msgspec
 import pytest
 
 from kcluster.client_core.places import From, Place
@@ -86,7 +87,7 @@ def rows_of(watch: GroupWatch, name: str) -> list[list[str]]:
     """The words in the rows of the members and partitions of a group."""
     group = watch.groups[name]
     return [
-        plain(group_rows.line(row, group, watch, 78, ASCII)).split()
+        plain(group_rows.line(row, group, watch, 78, 0, ASCII)).split()
         for row in group_rows.by_member(group)
     ]
 
@@ -123,6 +124,22 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
     assert "60 records were deleted before they were read: orders-0" in text
     preview = group_actions.preview({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
     assert preview[-1] == "40 records will be skipped"
+
+
+@pytest.mark.parametrize("width", [80, 160, 200])
+def test_long_names_of_groups_and_their_partitions_are_cut_only_without_room(width: int) -> None:
+    topic, name = "payments." * 7 + "v2", "settlement." * 6 + "eu"
+    member = group_examples.member(1, group_examples.partitions(topic, 12))
+    member = msgspec.structs.replace(member, host="192.168.100.200")
+    reading = group_examples.Reading(group_examples.group(name, [member]))
+    top = Top(examples.view_after_a_kill())
+    groups = Groups(top)
+    groups.watch = group_examples.watched(reading, seconds=1)
+    for page in (groups, OneGroup(top, groups.watch, groups.members, name)):
+        text = "\n".join(map(plain, page.draw(width, 56)))
+        assert "12 partitions  192.168.100.200" in text
+        assert ("…-11 " if width == 80 else f"{topic}-11 ") in text
+        assert width == 80 or text.count("…") == text.count("kcluster …000001")
 
 
 def test_a_screen_without_groups_says_how_to_create_one() -> None:

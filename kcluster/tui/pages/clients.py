@@ -9,13 +9,13 @@ from kcluster.observe.clients import connected_clients
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tui.keys import FILTER
-from kcluster.tui.lines import Line, Row, clean, left, right
+from kcluster.tui.lines import Line, Row, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
 from kcluster.wire.monitoring import ClientConnection
 
-USER, CLIENT_ID, LIBRARY, ADDRESS, CONNECTIONS = 20, 20, 32, 16, 5
-"""The widths of the columns. The library gives way when there is no room for it."""
+CONNECTIONS, BROKERS = 5, 10
+"""The widths of the last two columns. The others are as wide as their texts."""
 
 
 class Client(NamedTuple):
@@ -25,9 +25,13 @@ class Client(NamedTuple):
     address: str
 
 
+HEAD = Client("USER", "CLIENT ID", "LIBRARY", "ADDRESS")
+
+
 class Clients(ListPage[Client]):
     """All connections with the same user, client id, library and address are one row."""
 
+    name = "Clients"
     keys = (FILTER,)
     hint = "/ filter   esc back"
     nothing = "no client is connected; kcluster's own commands do not count"
@@ -37,6 +41,8 @@ class Clients(ListPage[Client]):
         super().__init__(host)
         self._found: dict[Client, list[int]] = {}
         """The broker of each connection."""
+        self._widths: list[int] = []
+        """Those of the fields of a client; 0 for one that is left out."""
         self._sources: tuple[ControlClient, BusClient] | None = None
 
     # --- data -----------------------------------------------------------------------------
@@ -63,9 +69,6 @@ class Clients(ListPage[Client]):
 
     # --- rows -----------------------------------------------------------------------------
 
-    def title(self) -> str:
-        return "clients"
-
     def rows(self) -> Sequence[Client]:
         return sorted(self._found)
 
@@ -76,18 +79,29 @@ class Clients(ListPage[Client]):
         return " ".join(row)
 
     def head(self, width: int) -> Line:
-        return self._row(Client("USER", "CLIENT ID", "LIBRARY", "ADDRESS"), "CONN", "BROKERS",
-                         width, "dim")  # fmt: skip
+        self._widths = _widths([HEAD, *self._found], width - CONNECTIONS - BROKERS)
+        return self._row(HEAD, "CONN", "BROKERS", "dim")
 
     def line(self, row: Client, width: int) -> Line:
         brokers = self._found.get(row, [])
         shown = ",".join(map(str, sorted(set(brokers))))
-        return self._row(row, str(len(brokers)), shown, width)
+        return self._row(row, str(len(brokers)), shown)
 
-    def _row(self, client: Client, count: str, brokers: str, width: int, style: str = "") -> Line:
-        row = Row().add(left(clean(client.user), USER - 1) + " ")
-        row.add(left(clean(client.client_id), CLIENT_ID - 1) + " ")
-        if width >= USER + CLIENT_ID + LIBRARY + ADDRESS + CONNECTIONS + 10:
-            row.add(left(clean(client.library), LIBRARY - 1) + " ")
-        row.add(left(clean(client.address), ADDRESS - 1) + " ")
+    def _row(self, client: Client, count: str, brokers: str, style: str = "") -> Line:
+        row = Row()
+        for text, wide in zip(client, self._widths, strict=True):
+            if wide:
+                row.add(left(clean(text), wide - 2) + "  ")
         return row.add(right(count, CONNECTIONS)).add(f"  {brokers}").line(base=style)
+
+
+def _widths(clients: Sequence[Client], room: int) -> list[int]:
+    """The width of each field with the two blanks after it. Where they do not fit, the library is
+    left out, and then the widest columns are shortened."""
+    columns = zip(*clients, strict=True)
+    widths = [min(room, 2 + max(width_of(clean(text)) for text in each)) for each in columns]
+    if sum(widths) > room:
+        widths[Client._fields.index("library")] = 0
+    while sum(widths) > room:
+        widths[widths.index(max(widths))] -= 1
+    return widths

@@ -12,12 +12,15 @@ from kcluster.tui.lines import Line, Row, box, clean
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
 from kcluster.tui.pages.events import Events
+from kcluster.tui.partition_why import wrapped
 from kcluster.tui.view import View
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import ActiveFault
 
 DETAILS_FROM = 14
 """Pages of this height have all facts about the outage under the cursor."""
+LIST_MIN = 3
+"""The smallest height of the list above the facts: one row in its frame."""
 
 
 class Faults(ListPage[ActiveFault | Outage]):
@@ -59,8 +62,7 @@ class Faults(ListPage[ActiveFault | Outage]):
         row = self.chosen()
         if not isinstance(row, Outage) or height < DETAILS_FROM:
             return []
-        found: list[Line] = [((f" {clean(fact)}", ""),) for fact in facts(row)]
-        return box(clean(subject(row)), found, width, len(found) + 2, self.view.symbols)
+        return _facts_box(self.view, clean(subject(row)), facts(row), width, height)
 
     # --- keys -----------------------------------------------------------------------------
 
@@ -101,10 +103,20 @@ class OutageEvents(Events):
         return sorted(self._outage.events, key=lambda event: event.monotonic_ns)
 
     def foot(self, width: int, height: int) -> list[Line]:
-        found: list[Line] = [((f" {clean(fact)}", ""),) for fact in facts(self._outage)]
+        found = list(facts(self._outage))
         if self._outage.more:
-            found.append(((f" {self._outage.more:,} further events are not listed", "dim"),))
-        return box("what followed", found, width, len(found) + 2, self.view.symbols)
+            found.append(f"{self._outage.more:,} further events are not listed")
+        return _facts_box(self.view, "what followed", found, width, height)
+
+
+def _facts_box(view: View, title: str, texts: Sequence[str], width: int, height: int) -> list[Line]:
+    """A box with each text in as many lines as it needs, for a page of this size."""
+    rows: list[Line] = [
+        ((f"{'   ' if place else ' '}{part}", ""),)
+        for text in texts
+        for place, part in enumerate(wrapped(clean(text), width - 5))
+    ]
+    return box(title, rows, width, min(len(rows) + 2, height - LIST_MIN), view.symbols)
 
 
 def outage_line(view: View, outage: Outage, width: int, *, has_time: bool = True) -> Line:

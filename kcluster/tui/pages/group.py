@@ -43,6 +43,8 @@ class OneGroup(ListPage[GroupRow]):
         self._is_by_lag = False
         self._summary = 0
         """The height of the summary above the list."""
+        self._longest = 0
+        """The width of the longest name in the list."""
         self._lines: list[Line] = []
         self._drawn_for: object = None
 
@@ -85,13 +87,14 @@ class OneGroup(ListPage[GroupRow]):
         return f"{row.tp or ''} {whose}"
 
     def head(self, width: int) -> Line:
-        return group_rows.head(width)
+        return group_rows.head(width, self._longest)
 
     def line(self, row: GroupRow, width: int) -> Line:
         assert self.group is not None
         return group_rows.line(
-            row, self.group, self._watch, width, self.view.symbols, with_member=self._is_by_lag
-        )
+            row, self.group, self._watch, width, self._longest, self.view.symbols,
+            with_member=self._is_by_lag,
+        )  # fmt: skip
 
     def draw(self, width: int, height: int) -> list[Line]:
         state = self._watch.looks, width, height, self.cursor, self.filter, self._is_by_lag
@@ -104,6 +107,7 @@ class OneGroup(ListPage[GroupRow]):
         if group is None:
             lines: list[Line] = [((" this group does not exist any more", "warn"),)]
         else:
+            self._longest = group_rows.longest_name(group)
             tall = TALL if height >= TALL_FROM else 1
             lines = group_rows.summary(group, self._watch, width - 2, self.view.symbols, tall=tall)
         self._summary = len(lines) + 2

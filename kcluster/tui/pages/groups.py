@@ -18,7 +18,7 @@ from kcluster.tui.pages.group import GROUP_KEYS, OneGroup
 STATE, MEMBERS, LAG, RATE, OUTLOOK = 11, 5, 7, 8, 14
 """The widths of the columns besides the name and the graph."""
 FIXED = STATE + MEMBERS + LAG + RATE + OUTLOOK
-NAME_MIN, NAME_MAX = 16, 48
+NAME_MIN = 16
 GRAPH_MIN, GRAPH_MAX = 14, 36
 WHY_MIN = 40
 """A screen that is so much wider has a column that says why each group is behind."""
@@ -104,7 +104,7 @@ class Groups(ListPage[WatchedGroup]):
     def _widths(self, width: int) -> tuple[int, int, int]:
         """The widths of the name, the graph and the reason; the last may be 0."""
         room = width - FIXED
-        name = max(NAME_MIN, min(self._longest + 2, NAME_MAX, room - GRAPH_MIN))
+        name = max(NAME_MIN, min(self._longest + 2, room - GRAPH_MIN))
         graph = min(GRAPH_MAX, group_rows.whole_minutes(room - name - 2))
         reason = room - name - graph - 4
         if reason < WHY_MIN:
@@ -147,10 +147,11 @@ class Groups(ListPage[WatchedGroup]):
         room = max(height // 2, height - max(LIST_MIN, len(self.watch.groups) + 3))
         tall = 1 if room < TALL_FROM else TALL
         lines = group_rows.summary(group, self.watch, width - 2, symbols, tall=tall)
-        lines += [(), ((" ", ""), *group_rows.head(width - 4))]
+        longest = group_rows.longest_name(group)
+        lines += [(), ((" ", ""), *group_rows.head(width - 4, longest))]
         rows, more = group_rows.shown(group_rows.by_member(group), room - 2 - len(lines))
         lines += [
-            ((" ", ""), *group_rows.line(row, group, self.watch, width - 4, symbols))
+            ((" ", ""), *group_rows.line(row, group, self.watch, width - 4, longest, symbols))
             for row in rows
         ]
         if more:

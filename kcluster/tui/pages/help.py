@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from kcluster.tui import keys
 from kcluster.tui.lines import Line
 from kcluster.tui.page import Host, Page
+from kcluster.tui.partition_why import wrapped
 from kcluster.tui.scroll_page import ScrollPage
 
 TERMS = (
@@ -21,6 +22,9 @@ TERMS = (
 )
 """Explanations of letters and words on the screen."""
 
+NAME = 14
+"""The width of the column for keys and terms."""
+
 
 class Help(ScrollPage):
     name = "Help"
@@ -34,19 +38,29 @@ class Help(ScrollPage):
 
     def text(self, width: int) -> list[Line]:
         rows: list[Line] = []
-        if own := self._rows(self._page.keys):
+        if own := self._rows(self._page.keys, width):
             rows += [((f"  on this page: {self._page.name}", "title"),), *own, ()]
         rows.append((("  everywhere", "title"),))
         letters = " ".join(name[0] for name in self._pages)
-        rows.append(((f"  {letters:<12}", "key"), ("the pages in the bar at the top", "")))
-        rows += self._rows(keys.KEYS)
+        rows += _entry(letters, "key", "the pages in the bar at the top", width)
+        rows += self._rows(keys.KEYS, width)
         rows.append(())
-        rows += [((f"  {name:<12}", "label"), (text, "")) for name, text in TERMS]
+        for name, text in TERMS:
+            rows += _entry(name, "label", text, width)
         return rows
 
-    def _rows(self, of: Sequence[keys.Key]) -> list[Line]:
+    def _rows(self, of: Sequence[keys.Key], width: int) -> list[Line]:
         return [
-            ((f"  {key.shown:<12}", "key"), (key.text, ""))
+            row
             for key in of
             if key.text and not (self.view.is_read_only and key.breaks)
+            for row in _entry(key.shown, "key", key.text, width)
         ]
+
+
+def _entry(name: str, style: str, text: str, width: int) -> list[Line]:
+    """A key or a term, with its text in as many lines as it needs."""
+    return [
+        ((("" if place else f"  {name}").ljust(NAME), style), (part, ""))
+        for place, part in enumerate(wrapped(text, width - NAME))
+    ]

@@ -45,7 +45,9 @@ WAIT_S: Final = 1.0
 
 READ_MS: Final = 10_000
 
-KEY_MIN, KEY_MAX, HEADERS_MAX = 4, 20, 28
+KEY_MIN, KEY_MAX, HEADERS_MAX = 4, 80, 80
+KEY_NARROW, HEADERS_NARROW = 20, 28
+"""Keys and headers may each take a quarter of a line, and on a narrow screen this width."""
 """The columns of keys and headers are as wide as their contents, within these bounds."""
 
 OFFSET_MIN: Final = 6
@@ -209,12 +211,18 @@ class Records(ListPage[Seen]):
     def text_of(self, row: Seen) -> str:
         return search_text(row)
 
+    def _widths(self, width: int) -> tuple[int, int]:
+        """The widths of the columns for keys and for headers; the second may be 0."""
+        headers = min(self._headers_width, max(HEADERS_NARROW, width // 4)) if width >= WIDE else 0
+        return min(self._key_width, max(KEY_NARROW, width // 4)), headers
+
     def head(self, width: int) -> Line:
         row = Row().add(f"{'PART':>4}{'OFFSET':>{self._offset_width + 1}}  ", "dim")
         row.add(left("TIME", _time_width(width)) + "  ", "dim")
-        row.add(left("KEY", self._key_width) + "  ", "dim")
-        if width >= WIDE and self._headers_width:
-            row.add(left("HEADERS", self._headers_width) + "  ", "dim")
+        key_width, headers_width = self._widths(width)
+        row.add(left("KEY", key_width) + "  ", "dim")
+        if headers_width:
+            row.add(left("HEADERS", headers_width) + "  ", "dim")
         return row.add("VALUE", "dim").line()
 
     def line(self, row: Seen, width: int) -> Line:
@@ -228,10 +236,11 @@ class Records(ListPage[Seen]):
         key = (
             "" if record.key is None else in_one_line(record.key, form, KEY_MAX, is_cut=row.is_cut)
         )
-        line.add(left(key, self._key_width) + "  ", style)
-        if width >= WIDE and self._headers_width:
-            headers = headers_in_one_line(row, form, self._headers_width)
-            line.add(left(headers, self._headers_width) + "  ", "dim")
+        key_width, headers_width = self._widths(width)
+        line.add(left(key, key_width) + "  ", style)
+        if headers_width:
+            headers = headers_in_one_line(row, form, headers_width)
+            line.add(left(headers, headers_width) + "  ", "dim")
         if row.state:
             line.add(f"{row.state}: ", "warn" if row.state == OPEN else "bad")
         size = f"  {figures.size(row.value_size)}" if row.is_cut else ""

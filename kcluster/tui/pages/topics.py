@@ -23,7 +23,7 @@ DETAILS_FROM = 18
 RETENTION = ("retention.ms", "retention.bytes", "cleanup.policy")
 """The settings that the column RETENTION shows."""
 
-NAME_MIN, NAME_MAX = 16, 40
+NAME_MIN, NAME_USUAL = 16, 40
 
 
 class Column(NamedTuple):
@@ -71,6 +71,8 @@ class Topics(ListPage[TopicFigures]):
         self.order = "name"
         self._found: list[TopicFigures] = []
         self._found_at = (0, 0, 0)
+        self._longest = 0
+        """The width of the longest name."""
         self._defaults: Mapping[str, str] = {
             name: TOPIC_SETTINGS[name].default or "" for name in RETENTION
         }
@@ -87,6 +89,7 @@ class Topics(ListPage[TopicFigures]):
         if now != self._found_at:
             self._found_at = now
             self._found = topic_figures(snapshot, self.view.past)
+            self._longest = max((width_of(each.name) for each in self._found), default=0)
             self._sort()
 
     def _sort(self) -> None:
@@ -138,7 +141,7 @@ class Topics(ListPage[TopicFigures]):
         return row.name
 
     def head(self, width: int) -> Line:
-        row = Row().add(left("TOPIC", _name_width(width)), "dim")
+        row = Row().add(left("TOPIC", _name_width(width, self._longest)), "dim")
         for column in COLUMNS:
             row.add(right(column.name, column.width), "dim")
         row.add("  " + left("RETENTION", RETENTION_WIDTH - 2), "dim")
@@ -148,7 +151,7 @@ class Topics(ListPage[TopicFigures]):
 
     def line(self, row: TopicFigures, width: int) -> Line:
         style = "dim" if row.is_internal else ""
-        line = Row().add(left(clean(row.name), _name_width(width)), style)
+        line = Row().add(left(clean(row.name), _name_width(width, self._longest)), style)
         in_sync = min((len(each.isr) for each in row.partitions), default=0)
         if any(each.is_offline for each in row.partitions):
             replicas, how = f"0/{row.replicas}", "bad"
@@ -163,8 +166,8 @@ class Topics(ListPage[TopicFigures]):
         )  # fmt: skip
         for column, (text, text_style) in zip(COLUMNS, values, strict=True):
             line.add(right(text, column.width), text_style)
-        line.add("  " + left(retention({**self._defaults, **row.settings}), RETENTION_WIDTH - 2),
-                 style)  # fmt: skip
+        kept = retention({**self._defaults, **row.settings})
+        line.add(f"  {kept}".ljust(RETENTION_WIDTH), style)
         if width - line.width >= SETTINGS_MIN:
             others = {name: text for name, text in row.settings.items() if name not in RETENTION}
             line.add("  " + clean(_settings(others)), "dim")
@@ -221,9 +224,11 @@ class Topics(ListPage[TopicFigures]):
         self._sort()
 
 
-def _name_width(width: int) -> int:
+def _name_width(width: int, longest: int) -> int:
+    """A long name takes the room of the last column."""
     rest = width - NUMBERS_WIDTH - RETENTION_WIDTH
-    return max(NAME_MIN, min(NAME_MAX, rest if rest < NAME_MAX else rest - SETTINGS_MIN))
+    usual = min(NAME_USUAL, rest if rest < NAME_USUAL else rest - SETTINGS_MIN)
+    return max(NAME_MIN, usual, min(longest, rest))
 
 
 def _rate(records_per_s: float | None) -> str:

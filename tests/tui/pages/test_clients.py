@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from kcluster.tui.app import Top
+from kcluster.tui.lines import plain
 from kcluster.tui.pages.clients import Clients
 from kcluster.wire.monitoring import ClientConnection
 from tests.tui import examples
@@ -16,7 +17,7 @@ ALICE = ClientConnection(1, "127.0.0.1", "billing", "librdkafka", "2.8.0", "alic
 OTHER = ClientConnection(2, "127.0.0.1", "", "", "", "ANONYMOUS")
 
 
-@pytest.mark.parametrize("width", [80, 120])
+@pytest.mark.parametrize("width", [60, 80])
 def test_each_client_has_one_row_with_its_user(width: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Clients, "every_s", 0.0)  # there is no cluster
 
@@ -32,6 +33,16 @@ def test_each_client_has_one_row_with_its_user(width: int, monkeypatch: pytest.M
 
     lines = asyncio.run(run()).splitlines()
     [row] = [line.strip("│ ").split() for line in lines if "alice" in line]
-    library = ["librdkafka", "2.8.0"] if width == 120 else []
+    library = ["librdkafka", "2.8.0"] if width == 80 else []
     assert row == ["alice", "billing", *library, "127.0.0.1", "3", "1,3"]
     assert sum("127.0.0.1" in line for line in lines) == 2
+
+
+@pytest.mark.parametrize("width", [80, 160])
+def test_a_long_client_id_is_cut_only_where_the_line_has_no_room(width: int) -> None:
+    id = "billing-5d2c1f0a-77aa-4c0e-StreamThread-1-restore-consumer"
+    page = Clients(Top(examples.view_after_a_kill()))
+    page.fetched({1: [ClientConnection(1, "127.0.0.1", id, "librdkafka", "2.8.0", "alice")]})
+    row = plain(page.draw(width, 10)[2])
+    assert (id if width == 160 else id[:35]) in row
+    assert row.split()[-4:-1] == ["127.0.0.1", "1", "1"]

@@ -1,0 +1,95 @@
+"""Text is cut only where its line has no room, and the number of a partition never is."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from kcluster.observe.watch import Update
+from kcluster.tui import keys, panels
+from kcluster.tui.app import Top
+from kcluster.tui.event_panel import line_of
+from kcluster.tui.lines import plain
+from kcluster.tui.page import Page
+from kcluster.tui.pages import BAR
+from kcluster.tui.pages.help import TERMS, Help
+from kcluster.tui.pages.overview import Overview
+from kcluster.tui.pages.partition import Partition
+from kcluster.tui.pages.topics import Topics
+from kcluster.tui.view import View
+from tests.tui import examples
+
+LONG = "payments.settlement.requests.europe-west.v2"
+PROBLEMS = [
+    "broker 1 is killed",
+    "broker 2 is paused",
+    "30 partitions with fewer in-sync replicas than assigned",
+]
+
+
+def view_of(topic: str, problems: list[str] = PROBLEMS) -> View:
+    """A cluster that has only the partition 11 of this topic."""
+    found = examples.snapshot()
+    only = msgspec.structs.replace(found.partitions[0], topic=topic, partition=11)
+    settings = {topic: {"cleanup.policy": "compact,delete"}}
+    found = msgspec.structs.replace(
+        found, partitions=[only], problems=problems, topic_settings=settings
+    )
+    view = View("dev")
+    view.update(Update(found, []))
+    return view
+
+
+def words_of(page: Page, width: int) -> str:
+    return " ".join(" ".join(plain(line)[1:-1] for line in page.draw(width, 80)).split())
+
+
+@pytest.mark.parametrize("topic", ["__consumer_offsets", LONG])
+@pytest.mark.parametrize("width", [58, 78, 158, 198])
+def test_an_event_names_the_number_of_its_partition(topic: str, width: int) -> None:
+    text = "{1,2,3} → {2,3}, process ended"
+    event = examples.event(1, 0, "isr", "IsrShrunk", text, topic=topic, partition=11)
+    line = plain(line_of(View("dev"), event, width))
+    assert "-11 " in line
+    assert len(line) <= width
+    assert "…" not in line or len(line) == width
+
+
+@pytest.mark.parametrize(("topic", "width"), [("__consumer_offsets", 80), (LONG, 160)])
+def test_the_matrix_has_room_for_the_name_of_a_partition(topic: str, width: int) -> None:
+    assert f"{topic}-11" in words_of(Overview(Top(view_of(topic))), width)
+
+
+def test_a_title_that_is_too_long_keeps_the_number_of_its_partition() -> None:
+    page = Partition(Top(view_of(LONG * 3)), LONG * 3, 11)
+    assert ".v2-11 " in plain(page.draw(80, 20)[0])
+
+
+def test_the_list_of_topics_has_room_for_long_names_and_retentions() -> None:
+    page = Topics(Top(view_of(LONG)))
+    page.update()
+    row = plain(page.draw(160, 10)[2])
+    assert LONG in row
+    assert "compact 7d" in row
+
+
+@pytest.mark.parametrize("width", [60, 80])
+def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
+    top = Top(View("dev"))
+    words = words_of(Help(top, top.page, BAR), width)
+    for text in [*(key.text for key in keys.KEYS), *(text for _, text in TERMS)]:
+        assert text in words
+
+
+def test_the_figures_of_the_coordinator_give_way_to_problems() -> None:
+    line = plain(panels.coordinator(view_of("orders"), 160))
+    assert "; ".join(PROBLEMS) in line
+    assert "pid 41020" in line
+
+
+def test_problems_that_do_not_fit_fill_their_line_and_are_counted() -> None:
+    view = view_of("orders", PROBLEMS * 3)
+    for width in range(60, 201):
+        line = plain(panels.coordinator(view, width)).rstrip()
+        assert width - len(line) < panels.PART_MIN + 2
+        assert line.endswith(f"(+{8 - line.count(';')} more)")
