@@ -60,10 +60,13 @@ class Sample(NamedTuple):
             return None
         return max(0, self.ends[tp] - self.position(tp))
 
-    def read_since(self, before: Sample, tp: TopicPartition) -> int:
-        """How many records of the partition the group has read since the sample `before`."""
-        at = self.committed[tp]
-        return max(0, at - max(before.committed.get(tp, at), self.starts.get(tp, 0)))
+    def read_since(self, before: Sample, partitions: Iterable[TopicPartition]) -> int:
+        """How many records of these partitions the group has read since the sample `before`."""
+        return sum(
+            max(0, self.committed[tp] - max(before.committed[tp], self.starts.get(tp, 0)))
+            for tp in partitions
+            if tp in self.committed and tp in before.committed
+        )
 
 
 class Outlook(NamedTuple):
@@ -112,7 +115,7 @@ class Course:
             if any(at < before.get(tp, 0) for tp, at in committed.items()):
                 self.samples.clear()  # The offsets were reset, which is not reading.
             else:
-                read = last.read + sum(now.read_since(last, tp) for tp in committed)
+                read = last.read + now.read_since(last, committed)
                 written = last.written + sum(
                     max(0, at - ends_before.get(tp, at)) for tp, at in ends.items()
                 )
@@ -188,19 +191,13 @@ class Course:
             return None
         return 1000 * (self.samples[-1].written - self.samples[0].written) / self._length_ms
 
-    def read_of(self, tp: TopicPartition) -> float | None:
-        """The rate at which the group reads this partition, in records a second."""
-        samples = [each for each in self.samples if tp in each.committed]
-        steps = (now.read_since(before, tp) for before, now in itertools.pairwise(samples))
+    def read_of(self, *partitions: TopicPartition) -> float | None:
+        """The rate at which the group reads these partitions together, in records a second. A
+        member often reads one after the other, so the sum of their rates would be too high."""
+        samples = [each for each in self.samples if any(tp in each.committed for tp in partitions)]
+        steps = (now.read_since(before, partitions) for before, now in itertools.pairwise(samples))
         totals = itertools.accumulate(steps, initial=0)
         return _rate([(each.at_ms, read) for each, read in zip(samples, totals, strict=False)])
-
-    def read_of_all(self, partitions: Iterable[TopicPartition]) -> float | None:
-        """The sum of the rates of those partitions that have a committed offset. None if there is
-        none, or while one of the rates is not known."""
-        committed = self.samples[-1].committed if self.samples else {}
-        rates = [self.read_of(tp) for tp in partitions if tp in committed]
-        return None if not rates or None in rates else sum(filter(None, rates))
 
     def is_stuck(self, tp: TopicPartition) -> bool:
         """Whether nobody reads this partition although it has unread records."""

@@ -224,7 +224,7 @@ def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     lags = [lag for tp in own if (lag := course.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")
-    text.add(right(rate(course.read_of_all(own) if own else 0), RATE))
+    text.add(right(rate(course.read_of(*own) if own else 0), RATE))
     return text.line()
 
 

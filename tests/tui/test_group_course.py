@@ -98,6 +98,14 @@ def test_a_jump_over_deleted_records_is_not_reading(jumps_at: int) -> None:
     assert found.outlook().text == "never: it reads slower than producers write"
 
 
+def test_partitions_that_are_read_one_after_the_other_have_the_rate_of_their_reader() -> None:
+    found, other = Course(), TopicPartition("orders", 1)
+    for second in range(16):
+        committed = {TP: 40 * min(second, 8), other: 40 * max(0, second - 8)}
+        found.add(second * 1000, committed, dict.fromkeys(committed, 1_000), {})
+    assert found.read_of(TP, other) == 40
+
+
 def test_a_partition_whose_unread_records_are_all_deleted_is_not_stuck() -> None:
     found = Course()
     for second in range(16):
