@@ -7,6 +7,9 @@ import pytest
 
 from kcluster.core import traces as t
 from kcluster.observe.watch import Update
+from kcluster.tui.app import Top
+from kcluster.tui.lines import plain
+from kcluster.tui.pages import faults
 from kcluster.tui.view import View
 from kcluster.wire.faults import ActiveFault
 from tests.client.made_up_journal import MadeUpJournal
@@ -76,3 +79,10 @@ def test_a_key_ends_the_fault_or_the_outage_under_the_cursor(
     text = picture(view_with_outages(), (80, 24), ["F", "end", "d"])
     assert "over already" in text.splitlines()[-1]
     assert len(done) == 3
+
+
+def test_long_facts_about_an_outage_are_wrapped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(faults, "facts", lambda _: ["word " * 30])
+    view = view_with_outages()
+    page = faults.OutageEvents(Top(view), view.outages.found[-1])
+    assert "".join(map(plain, page.draw(80, 20))).count("word") == 30

@@ -186,3 +186,9 @@ def test_a_partition_and_its_records_are_one_key_apart(screen: Screen) -> None:
     steps = [*OPEN_MADE, ["value 2"], "tab", ["WHOLE LOG", "tab records"]]
     screen.see(LARGE, *steps, "tab", ["records of made, all partitions"])
     screen.see(LARGE, *"/made-0", "enter", "enter", "tab", ["records of made, partition 0"])
+
+
+def test_a_wide_screen_shows_a_long_key_whole(screen: Screen) -> None:
+    key = "5d2c1f0a-77aa-4c0e-9b1d-0123456789ab"
+    screen.topic.write(0, Record(b"paid", key=key.encode(), timestamp=NOON_MS))
+    assert key in screen.see((160, 20), *OPEN_MADE, ["paid"])
