@@ -61,12 +61,16 @@ class Sample(NamedTuple):
         return max(0, self.ends[tp] - self.position(tp))
 
     def read_since(self, before: Sample, partitions: Iterable[TopicPartition]) -> int:
-        """How many records of these partitions the group has read since the sample `before`."""
-        return sum(
-            max(0, self.committed[tp] - max(before.committed[tp], self.starts.get(tp, 0)))
-            for tp in partitions
-            if tp in self.committed and tp in before.committed
-        )
+        """How many records of these partitions the group has read since the sample `before`.
+
+        An offset that moves below the log start is no jump: the member reads records that it
+        fetched before they were deleted."""
+        read = 0
+        for tp in partitions:
+            if tp in self.committed and tp in before.committed:
+                was, at, start = before.committed[tp], self.committed[tp], self.starts.get(tp, 0)
+                read += at - (start if was < start <= at else was)
+        return read
 
 
 class Outlook(NamedTuple):

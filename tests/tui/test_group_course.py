@@ -98,6 +98,13 @@ def test_a_jump_over_deleted_records_is_not_reading(jumps_at: int) -> None:
     assert found.outlook().text == "never: it reads slower than producers write"
 
 
+def test_records_that_were_fetched_before_their_deletion_count_as_read() -> None:
+    found = Course()
+    for second in range(16):
+        found.add(second * 1000, {TP: 400 * second}, {TP: 20_000}, {TP: 15_000})
+    assert (found.read_per_s, found.lag) == (400, 5_000)
+
+
 def test_partitions_that_are_read_one_after_the_other_have_the_rate_of_their_reader() -> None:
     found, other = Course(), TopicPartition("orders", 1)
     for second in range(16):
