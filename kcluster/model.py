@@ -86,6 +86,12 @@ def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{ending}"
 
 
+def deleted_unread(count: int) -> str:
+    """The sentence about records that retention or `topic trim` has taken from a reader."""
+    were, they = ("was", "it") if count == 1 else ("were", "they")
+    return f"{counted(count, 'record')} {were} deleted before {they} {were} read"
+
+
 def time_text(ms: int) -> str:
     """A time as commands accept it: 7d, 1d12h, 1m30s, 0s."""
     parts = []

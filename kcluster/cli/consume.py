@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 
 from kcluster.cli import output, records, waiting
-from kcluster.cli.kafka import deleted_unread, where
+from kcluster.cli.kafka import note_deleted, where
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
@@ -235,8 +235,7 @@ class _Reading:
             allowed = int((now - self._due) * self._rate) + 1
             left = allowed if left is None else min(left, allowed)
         taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self._exits_at_end)
-        if deleted := consumer.take_deleted():
-            output.note(deleted_unread(deleted))
+        note_deleted(consumer.take_deleted())
         if taken:
             if self._rate is not None:
                 self._due += len(taken) / self._rate

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from kcluster.cli import output, records
-from kcluster.cli.kafka import deleted_unread, groups_of, ranges, where
+from kcluster.cli.kafka import groups_of, note_deleted, ranges, where
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, Format, OutputFormat
 from kcluster.client.admin import Admin
 from kcluster.client.resetting import new_offsets, refuse_active
@@ -119,11 +119,9 @@ def describe(
                  p.client_id] for p in group.partitions
             ]  # fmt: skip
             output.table(columns, rows, numbers=columns[1:5])
-        deleted = {
-            TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted
-        }
-        if deleted:
-            output.note(deleted_unread(deleted))
+        note_deleted(
+            {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
+        )
         if group.is_active and not any(p.member for p in group.partitions):
             output.note(
                 f"no partitions are assigned to members of group {group.group}; its state is"

@@ -6,14 +6,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from kcluster.cli import login, waiting
+from kcluster.cli import login, output, waiting
 from kcluster.cli.options import DEFAULT_CLUSTER
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.client_core.results import Topic
 from kcluster.command_hints import is_local
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
-from kcluster.model import TopicPartition, by_topic, counted
+from kcluster.model import TopicPartition, by_topic, counted, deleted_unread
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.requests import KafkaConnection, any_broker
@@ -108,12 +108,10 @@ def ranges(partitions: Sequence[TopicPartition]) -> str:
     return "; ".join(texts)
 
 
-def deleted_unread(counts: Mapping[TopicPartition, int]) -> str:
-    """The sentence about records that retention or `topic trim` has taken from a reader."""
-    total = sum(counts.values())
-    were, they = ("was", "it") if total == 1 else ("were", "they")
-    text = f"{counted(total, 'record')} {were} deleted before {they} {were} read"
-    return f"{text}: {ranges(list(counts))}"
+def note_deleted(counts: Mapping[TopicPartition, int]) -> None:
+    """Print how many records of which partitions were deleted before they were read, if any."""
+    if counts:
+        output.note(f"{deleted_unread(sum(counts.values()))}: {ranges(list(counts))}")
 
 
 def metadata(broker: KafkaConnection, names: list[str] | None) -> Any:

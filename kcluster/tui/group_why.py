@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.client_core.results import GroupMember
-from kcluster.model import TopicPartition, counted
+from kcluster.model import TopicPartition, counted, deleted_unread
 from kcluster.tui import figures
 from kcluster.tui.group_watch import GroupWatch, WatchedGroup
 from kcluster.tui.lines import clean
@@ -132,12 +132,7 @@ def _speed(group: WatchedGroup) -> str:
 def deleted(group: WatchedGroup) -> str:
     """How many records retention or `topic trim` has taken from the group; "" if none."""
     counts = group.course.deleted
-    total = sum(counts.values())
-    if not total:
-        return ""
-    were, they = ("was", "it") if total == 1 else ("were", "they")
-    text = f"{counted(total, 'record')} {were} deleted before {they} {were} read"
-    return f"{text}: {names(sorted(counts))}"
+    return f"{deleted_unread(sum(counts.values()))}: {names(sorted(counts))}" if counts else ""
 
 
 def idle(group: WatchedGroup) -> str:

@@ -46,9 +46,9 @@ WAIT_S: Final = 1.0
 READ_MS: Final = 10_000
 
 KEY_MIN, KEY_MAX, HEADERS_MAX = 4, 80, 80
+"""The columns of keys and headers are as wide as their contents, within these bounds."""
 KEY_NARROW, HEADERS_NARROW = 20, 28
 """Keys and headers may each take a quarter of a line, and on a narrow screen this width."""
-"""The columns of keys and headers are as wide as their contents, within these bounds."""
 
 OFFSET_MIN: Final = 6
 """The smallest width of the column of offsets."""
