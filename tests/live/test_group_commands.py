@@ -96,7 +96,7 @@ def test_a_group_goes_on_where_it_was(cluster: LiveCluster) -> None:
     assert found["state"] == "Empty"
     assert has_read_all(found)
     assert {"topic", "partition", "committed", "log_start", "log_end", "lag", "member", "host",
-            "client_id"} == set(found["partitions"][0])  # type: ignore[index]  # fmt: skip
+            "client_id", "deleted"} == set(found["partitions"][0])  # type: ignore[index]  # fmt: skip
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM])

@@ -48,15 +48,18 @@ def written(cluster: LiveCluster, topic: str) -> Load:
 
 @contextlib.contextmanager
 def altered(load: Load, cluster: LiveCluster, brokers: list[int], change: Change) -> Iterator[None]:
-    """The fourth batch of partition 0 holds other records on these brokers, under a CRC that
-    holds; afterwards it is as it was, since brokers run on these files."""
+    """A batch of partition 0 holds other records on these brokers, under a CRC that holds;
+    afterwards it is as it was, since brokers run on these files. It is the first batch with several
+    records from the fourth on."""
     before: dict[Path, bytes] = {}
     try:
         for broker in brokers:
             directory = cluster.directory / f"broker-{broker}" / f"{load.plan.topic}-0"
             [path] = directory.glob("*.log")
             before[path] = content = path.read_bytes()
-            position, header = list(batches(content))[3]
+            position, header = next(
+                each for each in list(batches(content))[3:] if each[1].record_count > 1
+            )
             other = build_batch(
                 change(read_records(content, position)),
                 base_offset=header.base_offset,

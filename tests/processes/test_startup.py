@@ -45,7 +45,7 @@ def test_a_port_that_is_taken_while_certificates_are_made_is_not_used(
     monkeypatch.setattr(broker_ports, "FIRST_PORT", first)
     with contextlib.ExitStack() as stack:
 
-        def prepare(directory: Path, hosts: list[str]) -> None:
+        def prepare(*_: object) -> None:
             stack.enter_context(socket.create_server(("127.0.0.1", first)))
 
         monkeypatch.setattr(certificates, "prepare", prepare)
