@@ -2,6 +2,7 @@
 
 main        finds the module of a command, runs it, and prints errors
 output      prints: data to standard output, notes and errors to standard error
+parameters  declares options and arguments, and reads their values
 options     options that several commands share
 login       how commands with --bootstrap connect and sign in
 defaults    option values from config files and environment variables

@@ -18,6 +18,7 @@ from kcluster.cli.options import (
     Format,
     OutputFormat,
 )
+from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
 from kcluster.errors import EXIT_USAGE, UsageError
@@ -58,34 +59,30 @@ class PatternFilter(enum.StrEnum):
     ANY = "any"
 
 
-def _names(option: str, metavar: str, text: str) -> Any:
-    return typer.Option(option, metavar=metavar, help=f"{text} Can be repeated.")
+def _names(usage: str, help: str) -> Any:
+    return shared(usage, f"{help} Can be repeated.")
 
 
-Topics = Annotated[list[str] | None, _names("--topic", "NAME", "Name of a topic; '*' for all.")]
-Groups = Annotated[list[str] | None, _names("--group", "NAME", "Name of a consumer group.")]
-TransactionalIds = Annotated[
-    list[str] | None, _names("--transactional-id", "ID", "A transactional id.")
-]
+Names = list[str] | None
+Principals = Annotated[Names, _names("--principal User:NAME", "Only ACLs of this user.")]
+Topics = Annotated[Names, _names("--topic NAME", "Name of a topic; '*' for all.")]
+Groups = Annotated[Names, _names("--group NAME", "Name of a consumer group.")]
+TransactionalIds = Annotated[Names, _names("--transactional-id ID", "A transactional id.")]
 KafkaCluster = Annotated[
-    bool,
-    typer.Option("--kafka-cluster", help="The cluster itself (--cluster of kafka-acls)."),
+    bool, shared("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
 ]
 Allowed = Annotated[
-    list[str] | None, _names("--allow-principal", "User:NAME", "Whom to allow it; User:* for all.")
+    Names, _names("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
 ]
-Denied = Annotated[
-    list[str] | None, _names("--deny-principal", "User:NAME", "Whom to deny it; User:* for all.")
-]
-AllowedHosts = Annotated[
-    list[str] | None, _names("--allow-host", "ADDRESS", "Allow it only from this address.")
-]
-DeniedHosts = Annotated[
-    list[str] | None, _names("--deny-host", "ADDRESS", "Deny it only from this address.")
-]
+Denied = Annotated[Names, _names("--deny-principal User:NAME", "Whom to deny it; User:* for all.")]
+AllowedHosts = Annotated[Names, _names("--allow-host ADDRESS", "Allow it only from this address.")]
+DeniedHosts = Annotated[Names, _names("--deny-host ADDRESS", "Deny it only from this address.")]
 Operations = Annotated[
-    list[str] | None,
-    _names("--operation", "NAME", "read, write, create, describe, ...; all without it."),
+    Names, _names("--operation NAME", "read, write, create, describe, ...; all without it.")
+]
+Patterns = Annotated[
+    PatternFilter,
+    shared("--resource-pattern-type", "match: all ACLs that apply to a resource with such a name."),
 ]
 
 
@@ -117,23 +114,18 @@ def add(
     allow_principal: Allowed = None,
     deny_principal: Denied = None,
     operation: Operations = None,
-    producer: Annotated[
-        bool, typer.Option("--producer", help="Allow what a producer needs for --topic.")
-    ] = False,
-    consumer: Annotated[
-        bool,
-        typer.Option("--consumer", help="Allow what a consumer needs for --topic and --group."),
-    ] = False,
-    idempotent: Annotated[
-        bool, typer.Option("--idempotent", help="With --producer: allow idempotent writes to all.")
-    ] = False,
+    producer: bool = flag("--producer", "Allow what a producer needs for --topic."),
+    consumer: bool = flag("--consumer", "Allow what a consumer needs for --topic and --group."),
+    idempotent: bool = flag("--idempotent", "With --producer: allow idempotent writes to all."),
     topic: Topics = None,
     group: Groups = None,
     transactional_id: TransactionalIds = None,
     kafka_cluster: KafkaCluster = False,
-    resource_pattern_type: Annotated[
-        PatternType, typer.Option(help="prefixed: for all names that begin like this.")
-    ] = PatternType.LITERAL,
+    resource_pattern_type: PatternType = option(
+        "--resource-pattern-type",
+        "prefixed: for all names that begin like this.",
+        PatternType.LITERAL,
+    ),
     allow_host: AllowedHosts = None,
     deny_host: DeniedHosts = None,
 ) -> None:
@@ -193,17 +185,12 @@ def ls(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
-    principal: Annotated[
-        list[str] | None, _names("--principal", "User:NAME", "Only ACLs of this user.")
-    ] = None,
+    principal: Principals = None,
     topic: Topics = None,
     group: Groups = None,
     transactional_id: TransactionalIds = None,
     kafka_cluster: KafkaCluster = False,
-    resource_pattern_type: Annotated[
-        PatternFilter,
-        typer.Option(help="match: all ACLs that apply to a resource with such a name."),
-    ] = PatternFilter.MATCH,
+    resource_pattern_type: Patterns = PatternFilter.MATCH,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """List ACLs: all, or those for some resources or users.
@@ -290,10 +277,7 @@ def rm(
     group: Groups = None,
     transactional_id: TransactionalIds = None,
     kafka_cluster: KafkaCluster = False,
-    resource_pattern_type: Annotated[
-        PatternFilter,
-        typer.Option(help="match: all ACLs that apply to a resource with such a name."),
-    ] = PatternFilter.LITERAL,
+    resource_pattern_type: Patterns = PatternFilter.LITERAL,
     allow_host: AllowedHosts = None,
     deny_host: DeniedHosts = None,
 ) -> None:
@@ -346,21 +330,16 @@ def _delete(admin: Admin, asked: Sequence[AclFilter], at: str) -> None:
 
 @app.command()
 def why(
-    who: Annotated[str, typer.Argument(metavar="USER", help="Name of the user.")],
-    operation: Annotated[str, typer.Argument(metavar="OPERATION", help="read, write, ...")],
-    resource: Annotated[
-        str,
-        typer.Argument(
-            metavar="RESOURCE",
-            help="A topic, group:NAME, transactional-id:ID, or cluster. A topic with such a name is"
-            " written as topic:NAME.",
-        ),
-    ],
+    who: str = argument("USER", "Name of the user."),
+    operation: str = argument("OPERATION", "read, write, ..."),
+    resource: str = argument(
+        "RESOURCE",
+        "A topic, group:NAME, transactional-id:ID, or cluster. A topic with such a name is"
+        " written as topic:NAME.",
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
-    host: Annotated[
-        str, typer.Option(metavar="ADDRESS", help="From which address the user connects.")
-    ] = "127.0.0.1",
+    host: str = option("--host ADDRESS", "From which address the user connects.", "127.0.0.1"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Say whether a user may do something, and which ACL decides.

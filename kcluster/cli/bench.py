@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 
@@ -13,6 +13,7 @@ from kcluster.bench.workloads import compare as compare_clusters
 from kcluster.cli import login, output
 from kcluster.cli.numbers import size as size_of
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.connect import parse_bootstrap
 from kcluster.client.local_user import local_login
 from kcluster.errors import UsageError
@@ -28,68 +29,37 @@ def bench() -> None:
 @app.command()
 def produce(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    bootstrap: Annotated[
-        str | None,
-        typer.Option(
-            "-b",
-            "--bootstrap",
-            metavar="HOST:PORT",
-            help="Address of a cluster of any kind, instead of -c.",
-        ),
-    ] = None,
-    versus: Annotated[
-        str | None,
-        typer.Option(
-            "--vs", metavar="HOST:PORT", help="A second cluster, measured in turns with the first."
-        ),
-    ] = None,
-    batch_size: Annotated[
-        str, typer.Option(metavar="SIZE", help="Size of a record batch: 16k, 64k, 1000000.")
-    ] = "64k",
-    record_size: Annotated[
-        str, typer.Option(metavar="SIZE", help="Size of a record's value.")
-    ] = "1k",
-    acks: Annotated[
-        str,
-        typer.Option(
-            metavar="all|1|0", help="Which replicas must store a record before it is acknowledged."
-        ),
-    ] = "all",
-    partitions: Annotated[
-        int, typer.Option(min=1, max=1000, metavar="N", help="Partitions of the topic.")
-    ] = 1,
-    connections: Annotated[
-        int, typer.Option(min=1, max=100, metavar="N", help="Connections for each partition.")
-    ] = 1,
-    in_flight: Annotated[
-        int,
-        typer.Option(
-            min=1, max=1000, metavar="N", help="Requests that a connection may have unanswered."
-        ),
-    ] = 5,
-    replication_factor: Annotated[
-        int,
-        typer.Option(
-            "-r", metavar="N", help="Replicas of each partition; -1 for the cluster's default."
-        ),
-    ] = -1,
-    min_isr: Annotated[
-        int | None, typer.Option(metavar="N", help="min.insync.replicas of the topic.")
-    ] = None,
-    duration: Annotated[
-        float, typer.Option(metavar="SECONDS", help="Maximum time of a round: 3, 500ms, 1m.")
-    ] = 3.0,
-    size: Annotated[
-        str, typer.Option("--bytes", metavar="SIZE", help="Maximum bytes of a round.")
-    ] = "256m",
-    warm_up: Annotated[
-        float,
-        typer.Option(metavar="SECONDS", help="Time before the first round that is not measured."),
-    ] = 1.0,
-    rounds: Annotated[
-        int, typer.Option(min=1, metavar="N", help="Number of rounds; the median is printed.")
-    ] = 5,
-    keep: Annotated[bool, typer.Option("--keep", help="Keep the topic.")] = False,
+    bootstrap: str | None = option(
+        "-b, --bootstrap HOST:PORT", "Address of a cluster of any kind, instead of -c."
+    ),
+    versus: str | None = option(
+        "--vs HOST:PORT", "A second cluster, measured in turns with the first."
+    ),
+    batch_size: str = option(
+        "--batch-size SIZE", "Size of a record batch: 16k, 64k, 1000000.", "64k"
+    ),
+    record_size: str = option("--record-size SIZE", "Size of a record's value.", "1k"),
+    acks: str = option(
+        "--acks all|1|0", "Which replicas must store a record before it is acknowledged.", "all"
+    ),
+    partitions: int = option("--partitions N", "Partitions of the topic.", 1, min=1, max=1000),
+    connections: int = option(
+        "--connections N", "Connections for each partition.", 1, min=1, max=100
+    ),
+    in_flight: int = option(
+        "--in-flight N", "Requests that a connection may have unanswered.", 5, min=1, max=1000
+    ),
+    replication_factor: int = option(
+        "-r N", "Replicas of each partition; -1 for the cluster's default.", -1
+    ),
+    min_isr: int | None = option("--min-isr N", "min.insync.replicas of the topic."),
+    duration: float = option("--duration SECONDS", "Maximum time of a round: 3, 500ms, 1m.", 3.0),
+    size: str = option("--bytes SIZE", "Maximum bytes of a round.", "256m"),
+    warm_up: float = option(
+        "--warm-up SECONDS", "Time before the first round that is not measured.", 1.0
+    ),
+    rounds: int = option("--rounds N", "Number of rounds; the median is printed.", 5, min=1),
+    keep: bool = flag("--keep", "Keep the topic."),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Measure how many records per second a cluster acknowledges.
@@ -134,29 +104,18 @@ def produce(
 
 @app.command()
 def compare(
-    first: Annotated[str, typer.Argument(metavar="A", help="Name or HOST:PORT of a cluster.")],
-    second: Annotated[
-        str, typer.Argument(metavar="B", help="Name or HOST:PORT of the cluster to compare with.")
-    ],
-    only: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="TEXT", help="Only the workloads whose name contains TEXT. May be repeated."
-        ),
-    ] = None,
-    rounds: Annotated[
-        int, typer.Option(min=1, metavar="N", help="Rounds of each workload on each cluster.")
-    ] = 5,
-    duration: Annotated[
-        float, typer.Option(metavar="SECONDS", help="Time of a round: 3, 500ms, 1m.")
-    ] = 2.0,
-    warm_up: Annotated[
-        float,
-        typer.Option(
-            metavar="SECONDS",
-            help="Longest time until the throughput of both stands still. A JVM needs a minute.",
-        ),
-    ] = 120.0,
+    first: str = argument("A", "Name or HOST:PORT of a cluster."),
+    second: str = argument("B", "Name or HOST:PORT of the cluster to compare with."),
+    only: list[str] | None = option(
+        "--only TEXT", "Only the workloads whose name contains TEXT. May be repeated."
+    ),
+    rounds: int = option("--rounds N", "Rounds of each workload on each cluster.", 5, min=1),
+    duration: float = option("--duration SECONDS", "Time of a round: 3, 500ms, 1m.", 2.0),
+    warm_up: float = option(
+        "--warm-up SECONDS",
+        "Longest time until the throughput of both stands still. A JVM needs a minute.",
+        120.0,
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Compare the speed of two clusters of any kind, in turns.

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.parameters import argument
 from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
@@ -128,9 +129,7 @@ def show(
 
 @app.command()
 def client(
-    name: Annotated[
-        str, typer.Argument(metavar="USER", help="A name, or a whole subject (CN=alice,OU=Dev).")
-    ],
+    name: str = argument("USER", "A name, or a whole subject (CN=alice,OU=Dev)."),
     cluster: ClusterName = DEFAULT_CLUSTER,
 ) -> None:
     """Make a certificate for a client.

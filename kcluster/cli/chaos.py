@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.chaos_run import ls, run, show_scenario
+from kcluster.cli.parameters import option
 from kcluster.cli.verdict import VerdictFormat, VerdictOutput, show
 
 app = typer.Typer(
@@ -22,10 +21,7 @@ app.command(name="show")(show_scenario)
 
 @app.command()
 def report(
-    cluster: Annotated[
-        str | None,
-        typer.Option("-c", "--cluster", metavar="NAME", help="The last one about this cluster."),
-    ] = None,
+    cluster: str | None = option("-c, --cluster NAME", "The last one about this cluster."),
     output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> None:
     """Show the last verdict again, and the command that repeats the run.

@@ -9,13 +9,14 @@ import os
 import random
 import subprocess
 import time
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Final
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.load import interrupts
 from kcluster.cli.options import Acks, AcksOption, Format, OutputFormat, milliseconds
+from kcluster.cli.parameters import argument, option
 from kcluster.cli.run import check_program, exit_code, started_program
 from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, show
 from kcluster.errors import EXIT_CHECK_FAILED
@@ -41,38 +42,21 @@ END_S: Final = 10.0
 
 def run(
     context: typer.Context,
-    scenario: Annotated[
-        str, typer.Argument(metavar="SCENARIO", help="Name of a scenario, or a file.")
-    ],
-    program: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[-- COMMAND...]", help="A program to run against the cluster."),
-    ] = None,
-    cluster: Annotated[
-        str | None,
-        typer.Option(
-            "-c",
-            "--cluster",
-            metavar="NAME",
-            envvar="KCLUSTER_CLUSTER",
-            help="Break this cluster, instead of a new one that ends with the command.",
-        ),
-    ] = None,
-    brokers: Annotated[
-        int,
-        typer.Option("-n", "--brokers", metavar="N", min=1, max=64, help="Brokers of a new one."),
-    ] = 3,
-    duration: Annotated[
-        str | None,
-        typer.Option(
-            metavar="TIME",
-            help="How long it lasts. By default, until the program ends, or as the scenario says.",
-        ),
-    ] = None,
-    seed: Annotated[
-        int | None,
-        typer.Option(metavar="SEED", help="Make the same choices as a run with this seed."),
-    ] = None,
+    scenario: str = argument("SCENARIO", "Name of a scenario, or a file."),
+    program: list[str] | None = argument(
+        "[-- COMMAND...]", "A program to run against the cluster.", default=None
+    ),
+    cluster: str | None = option(
+        "-c, --cluster NAME",
+        "Break this cluster, instead of a new one that ends with the command.",
+        envvar="KCLUSTER_CLUSTER",
+    ),
+    brokers: int = option("-n, --brokers N", "Brokers of a new one.", 3, min=1, max=64),
+    duration: str | None = option(
+        "--duration TIME",
+        "How long it lasts. By default, until the program ends, or as the scenario says.",
+    ),
+    seed: int | None = option("--seed SEED", "Make the same choices as a run with this seed."),
     acks: AcksOption = Acks.ALL,
     output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> int:
@@ -242,9 +226,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
 
 
 def show_scenario(
-    scenario: Annotated[
-        str, typer.Argument(metavar="SCENARIO", help="Name of a scenario, or a file.")
-    ],
+    scenario: str = argument("SCENARIO", "Name of a scenario, or a file."),
 ) -> None:
     """Print the file of a scenario, to write another one like it.
 

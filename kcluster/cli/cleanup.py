@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 import typer
 
 from kcluster.cli import kafka, output, waiting
@@ -15,6 +13,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, option
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 
 app = typer.Typer()
@@ -23,13 +22,12 @@ app = typer.Typer()
 
 @app.command()
 def cleanup(
-    names: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[NAME]...", help="Names of topics; without any, all topics."),
-    ] = None,
+    names: list[str] | None = argument(
+        "[NAME]...", "Names of topics; without any, all topics.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
-    timeout: Annotated[str, typer.Option(metavar="TIME", help="Longest time to wait.")] = "30s",
+    timeout: str = option("--timeout TIME", "Longest time to wait.", "30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Delete old segments and compact logs now.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from pathlib import Path
-from typing import Annotated
 
 import typer
 
@@ -16,6 +15,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import flag, option
 from kcluster.errors import EXIT_NOT_RUNNING, UsageError
 from kcluster.model import SUPERVISOR
 from kcluster.processes.directories import free_name
@@ -41,14 +41,11 @@ app = typer.Typer()
 @app.command()
 def down(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    timeout: Annotated[
-        str,
-        typer.Option(metavar="TIME", help="Kill server processes that still run after this time."),
-    ] = "30s",
-    force: Annotated[
-        bool, typer.Option("--force", help="Kill all server processes at once.")
-    ] = False,
-    all: Annotated[bool, typer.Option("--all", help="Stop all clusters that are running.")] = False,
+    timeout: str = option(
+        "--timeout TIME", "Kill server processes that still run after this time.", "30s"
+    ),
+    force: bool = flag("--force", "Kill all server processes at once."),
+    all: bool = flag("--all", "Stop all clusters that are running."),
 ) -> None:
     """Stop a cluster and keep its data.
 
@@ -116,12 +113,9 @@ def _await_release(directory: Path, pid: int | None) -> None:
 @app.command()
 def purge(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    confirm: Annotated[
-        str | None,
-        typer.Option(
-            metavar="NAME", help="Repeat the cluster's name here to delete it without a question."
-        ),
-    ] = None,
+    confirm: str | None = option(
+        "--confirm NAME", "Repeat the cluster's name here to delete it without a question."
+    ),
 ) -> None:
     """Delete a cluster and all its data.
 
@@ -152,9 +146,7 @@ def purge(
 @app.command()
 def forget(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    missing: Annotated[
-        bool, typer.Option("--missing", help="Forget all clusters whose directory is not there.")
-    ] = False,
+    missing: bool = flag("--missing", "Forget all clusters whose directory is not there."),
 ) -> None:
     """Remove a cluster from the list, and keep its data.
 

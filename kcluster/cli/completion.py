@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import enum
-from typing import Annotated
 
 import typer
 
 from kcluster.cli import output
+from kcluster.cli.parameters import argument
 
 app = typer.Typer()
 
@@ -57,7 +57,7 @@ complete -c kcluster -f -a '(__kcluster_complete)'""",
 
 @app.command()
 def completion(
-    shell: Annotated[Shell, typer.Argument(help="Shell for which to print the script.")],
+    shell: Shell = argument("", "Shell for which to print the script."),
 ) -> None:
     """Print a script for command completion in your shell.
 

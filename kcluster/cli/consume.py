@@ -7,13 +7,13 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Annotated
 
 import typer
 
 from kcluster.cli import output, records, waiting
 from kcluster.cli.kafka import note_deleted, where
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.consumer import Consumed, From, Place
@@ -62,74 +62,42 @@ class Isolation(enum.StrEnum):
 
 @app.command()
 def consume(
-    topics: Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topics to read.")],
+    topics: list[str] = argument("TOPIC...", "Topics to read."),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    group: Annotated[
-        str | None,
-        typer.Option(
-            "-g",
-            "--group",
-            metavar="GROUP",
-            help="Join this consumer group: share the partitions with its other members, and start"
-            " at its committed offsets.",
-        ),
-    ] = None,
-    start: Annotated[
-        str,
-        typer.Option(
-            "--from",
-            metavar="POSITION",
-            help="Where to start: start, end, an offset, -100 (the last 100 records of each"
-            " partition), @12:00, @2026-01-31T12:00, or @-5m. With -g, this applies only to"
-            " partitions without a committed offset.",
-        ),
-    ] = "end",
-    count: Annotated[
-        int | None,
-        typer.Option("-n", "--count", min=1, metavar="N", help="Exit after N records."),
-    ] = None,
-    partition: Annotated[
-        list[int] | None,
-        typer.Option(
-            "-p",
-            "--partition",
-            min=0,
-            metavar="N",
-            help="Read only this partition; can be repeated.",
-        ),
-    ] = None,
-    rate: Annotated[
-        float | None,
-        typer.Option(
-            min=0.001, metavar="RATE", help="Maximum records per second; no limit by default."
-        ),
-    ] = None,
-    exit_at_end: Annotated[
-        bool, typer.Option("-e", "--exit", help="Exit when the end of all partitions is reached.")
-    ] = False,
-    output_format: Annotated[
-        Output,
-        typer.Option(
-            "-o", "--output", help="text: print values only. jsonl: print whole records as JSON."
-        ),
-    ] = Output.TEXT,
-    template: Annotated[
-        str | None,
-        typer.Option(
-            "-f",
-            "--format",
-            metavar="TEXT",
-            help="Format of a record: %t topic, %p partition, %o offset, %k key, %s value,"
-            " %T timestamp in ms, %h headers, \\n newline, \\t tab.",
-        ),
-    ] = None,
-    isolation_level: Annotated[
-        Isolation,
-        typer.Option(
-            help="read_committed: leave out records of aborted transactions, and wait for the"
-            " end of open ones. read_uncommitted: print all records.",
-        ),
-    ] = Isolation.READ_UNCOMMITTED,
+    group: str | None = option(
+        "-g, --group GROUP",
+        "Join this consumer group: share the partitions with its other members, and start"
+        " at its committed offsets.",
+    ),
+    start: str = option(
+        "--from POSITION",
+        "Where to start: start, end, an offset, -100 (the last 100 records of each"
+        " partition), @12:00, @2026-01-31T12:00, or @-5m. With -g, this applies only to"
+        " partitions without a committed offset.",
+        "end",
+    ),
+    count: int | None = option("-n, --count N", "Exit after N records.", min=1),
+    partition: list[int] | None = option(
+        "-p, --partition N", "Read only this partition; can be repeated.", min=0
+    ),
+    rate: float | None = option(
+        "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
+    ),
+    exit_at_end: bool = flag("-e, --exit", "Exit when the end of all partitions is reached."),
+    output_format: Output = option(
+        "-o, --output", "text: print values only. jsonl: print whole records as JSON.", Output.TEXT
+    ),
+    template: str | None = option(
+        "-f, --format TEXT",
+        "Format of a record: %t topic, %p partition, %o offset, %k key, %s value,"
+        " %T timestamp in ms, %h headers, \\n newline, \\t tab.",
+    ),
+    isolation_level: Isolation = option(
+        "--isolation-level",
+        "read_committed: leave out records of aborted transactions, and wait for the"
+        " end of open ones. read_uncommitted: print all records.",
+        Isolation.READ_UNCOMMITTED,
+    ),
     bootstrap: Bootstrap = None,
 ) -> None:
     """Read records from topics.

@@ -5,13 +5,14 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import Format, OutputFormat
+from kcluster.cli.parameters import argument, flag
 from kcluster.errors import EXIT_CHECK_FAILED, UsageError
 from kcluster.model import printable
 
@@ -29,15 +30,10 @@ BATCH_COLUMNS = ("POSITION", "OFFSETS", "COUNT", "EPOCH", "PRODUCER:EPOCH", "SEQ
 
 @app.command("dump-segment")
 def dump_segment(
-    file: Annotated[
-        list[Path],
-        typer.Argument(
-            metavar="FILE...", help="Files of a broker; kcluster segments -o wide lists them."
-        ),
-    ],
-    records: Annotated[
-        bool, typer.Option("--records", "-r", help="For .log files: print each record as well.")
-    ] = False,
+    file: list[Path] = argument(
+        "FILE...", "Files of a broker; kcluster segments -o wide lists them."
+    ),
+    records: bool = flag("--records, -r", "For .log files: print each record as well."),
     output_format: OutputFormat = Format.TABLE,
 ) -> int:
     """Show the content of log files.

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 import typer
 
 from kcluster.cli import kafka, output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, milliseconds
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.model import by_topic
 
@@ -19,20 +18,16 @@ PREFERRED, UNCLEAN = 0, 1
 
 @app.command(name="elect-leaders")
 def elect_leaders(
-    names: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[TOPIC[-P]]...", help="Topics or partitions; all if none."),
-    ] = None,
+    names: list[str] | None = argument(
+        "[TOPIC[-P]]...", "Topics or partitions; all if none.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    unclean: Annotated[
-        bool,
-        typer.Option(
-            "--unclean",
-            help="For partitions without a leader, elect any replica that is running. Records that"
-            " it does not have are lost.",
-        ),
-    ] = False,
-    timeout: Annotated[str, typer.Option(metavar="TIME", help="Longest time to wait.")] = "30s",
+    unclean: bool = flag(
+        "--unclean",
+        "For partitions without a leader, elect any replica that is running. Records that"
+        " it does not have are lost.",
+    ),
+    timeout: str = option("--timeout TIME", "Longest time to wait.", "30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Make the preferred replicas the leaders again.

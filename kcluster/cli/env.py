@@ -7,12 +7,12 @@ import os
 import shlex
 import sys
 from pathlib import Path
-from typing import Annotated
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.parameters import option
 from kcluster.errors import UsageError
 
 app = typer.Typer()
@@ -38,20 +38,13 @@ class Client(enum.StrEnum):
 @app.command()
 def env(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    shell: Annotated[
-        Shell | None, typer.Option(help="Shell whose syntax to print ($SHELL by default).")
-    ] = None,
-    user: Annotated[
-        str | None,
-        typer.Option(
-            metavar="NAME",
-            help="User that signs in (admin by default, if the cluster has sign-in).",
-        ),
-    ] = None,
-    client: Annotated[
-        Client | None,
-        typer.Option("--for", help="Print settings to paste into a program, in its language."),
-    ] = None,
+    shell: Shell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),
+    user: str | None = option(
+        "--user NAME", "User that signs in (admin by default, if the cluster has sign-in)."
+    ),
+    client: Client | None = option(
+        "--for", "Print settings to paste into a program, in its language."
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Print environment variables or settings for programs.

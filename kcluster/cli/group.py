@@ -10,6 +10,7 @@ import typer
 from kcluster.cli import output, records
 from kcluster.cli.kafka import groups_of, note_deleted, ranges, where
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, Format, OutputFormat
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.admin import Admin
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
@@ -25,8 +26,8 @@ app = typer.Typer(
 SCHEMA = 1
 """Version of the JSON output. It rises when a field changes its meaning."""
 
-Names = Annotated[list[str], typer.Argument(metavar="GROUP...", help="Names of consumer groups.")]
-Name = Annotated[str, typer.Argument(metavar="GROUP", help="Name of the consumer group.")]
+Names = Annotated[list[str], argument("GROUP...", "Names of consumer groups.")]
+Name = Annotated[str, argument("GROUP", "Name of the consumer group.")]
 
 
 def _no_group(name: str, at: str) -> UsageError:
@@ -200,32 +201,16 @@ def members(
 @app.command()
 def reset(
     name: Name,
-    topic: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--topic",
-            metavar="TOPIC[:P,P]",
-            help="Reset only this topic, or these partitions of it; can be repeated. By default"
-            " all partitions with a committed offset are reset.",
-        ),
-    ] = None,
-    to: Annotated[
-        str | None,
-        typer.Option(
-            "--to",
-            metavar="POSITION",
-            help="New position: earliest, latest, an offset, @2026-01-31T12:00, or @-5m.",
-        ),
-    ] = None,
-    shift: Annotated[
-        int | None,
-        typer.Option(
-            "--shift", metavar="N", help="Move offsets forward by N records, or back: -100."
-        ),
-    ] = None,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only show the new offsets, and change nothing.")
-    ] = False,
+    topic: list[str] | None = option(
+        "--topic TOPIC[:P,P]",
+        "Reset only this topic, or these partitions of it; can be repeated. By default"
+        " all partitions with a committed offset are reset.",
+    ),
+    to: str | None = option(
+        "--to POSITION", "New position: earliest, latest, an offset, @2026-01-31T12:00, or @-5m."
+    ),
+    shift: int | None = option("--shift N", "Move offsets forward by N records, or back: -100."),
+    dry_run: bool = flag("--dry-run", "Only show the new offsets, and change nothing."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,

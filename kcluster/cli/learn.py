@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import subprocess
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Final
 
 import typer
 
 from kcluster import command_hints, interpreter
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
+from kcluster.cli.parameters import flag, option
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, counted
 from kcluster.supervisor_client.find import connect
@@ -27,20 +28,10 @@ BROKERS_MIN: Final = 3
 @app.command()
 def learn(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    lessons: Annotated[
-        Path | None,
-        typer.Option("--lessons", metavar="DIR", help="Use the lessons in this directory."),
-    ] = None,
-    is_list: Annotated[
-        bool, typer.Option("--list", help="List the lessons, and which ones you have finished.")
-    ] = False,
-    text: Annotated[
-        bool,
-        typer.Option("--text", help="Carry out the lessons as plain text, without the screen."),
-    ] = False,
-    ascii: Annotated[
-        bool, typer.Option("--ascii", help="Draw with ASCII characters only.")
-    ] = False,
+    lessons: Path | None = option("--lessons DIR", "Use the lessons in this directory."),
+    is_list: bool = flag("--list", "List the lessons, and which ones you have finished."),
+    text: bool = flag("--text", "Carry out the lessons as plain text, without the screen."),
+    ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
 ) -> None:
     """Learn in short lessons how Kafka works, on a real cluster.
 

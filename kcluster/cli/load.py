@@ -7,7 +7,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -20,6 +20,7 @@ from kcluster.cli.options import (
     ClusterName,
     milliseconds,
 )
+from kcluster.cli.parameters import flag, option
 from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, show
 from kcluster.errors import UsageError
 
@@ -40,84 +41,43 @@ JSON_TICKS = 2
 @app.command()
 def load(
     context: typer.Context,
-    topic: Annotated[
-        str,
-        typer.Option(
-            "-t", "--topic", metavar="NAME", help="Topic to write to; created if it does not exist."
-        ),
-    ] = "load",
+    topic: str = option(
+        "-t, --topic NAME", "Topic to write to; created if it does not exist.", "load"
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     acks: AcksOption = Acks.ALL,
-    idempotent: Annotated[
-        bool,
-        typer.Option(
-            "--idempotent/--no-idempotent",
-            help="Whether producers are idempotent; only with --acks all.",
-        ),
-    ] = True,
-    transactions: Annotated[
-        bool,
-        typer.Option(
-            "--transactions",
-            help="Write in transactions, abort some of them, and read with read_committed.",
-        ),
-    ] = False,
-    rate: Annotated[
-        float,
-        typer.Option(min=0, metavar="RATE", help="Records per second: 500, 10k; 0 for no limit."),
-    ] = 1000,
-    duration: Annotated[
-        str, typer.Option(metavar="TIME", help="How long to write: 10s, 5m; 0 until Ctrl-C.")
-    ] = "10s",
-    size: Annotated[
-        int, typer.Option(min=1, max=900_000, metavar="BYTES", help="Size of each value: 100, 1k.")
-    ] = 100,
-    producers: Annotated[
-        int, typer.Option(min=1, max=100, metavar="N", help="Number of producers.")
-    ] = 1,
-    readers: Annotated[
-        int | None,
-        typer.Option(
-            min=0,
-            max=100,
-            metavar="N",
-            help="Number of consumers: 1, or 2 with --group.",
-            show_default=False,
-        ),
-    ] = None,
-    group: Annotated[
-        str | None,
-        typer.Option(
-            "-g", "--group", metavar="GROUP", help="Consumer group that the readers join."
-        ),
-    ] = None,
-    partitions: Annotated[
-        int,
-        typer.Option(
-            "-p", "--partitions", min=1, max=1000, metavar="N", help="Partitions of a new topic."
-        ),
-    ] = 6,
-    replication_factor: Annotated[
-        int | None,
-        typer.Option(
-            "-r",
-            min=1,
-            metavar="N",
-            help="Replicas of each partition of a new topic; by default 3, or one per broker if"
-            " there are fewer.",
-        ),
-    ] = None,
-    settle: Annotated[
-        str,
-        typer.Option(
-            metavar="TIME", help="How long to wait at the end until all replicas are in sync."
-        ),
-    ] = "60s",
-    progress: Annotated[
-        bool,
-        typer.Option("--progress", help="With -o json: print a line of figures twice a second."),
-    ] = False,
+    idempotent: bool = option(
+        "--idempotent/--no-idempotent",
+        "Whether producers are idempotent; only with --acks all.",
+        default=True,
+    ),
+    transactions: bool = flag(
+        "--transactions", "Write in transactions, abort some of them, and read with read_committed."
+    ),
+    rate: float = option(
+        "--rate RATE", "Records per second: 500, 10k; 0 for no limit.", 1000, min=0
+    ),
+    duration: str = option("--duration TIME", "How long to write: 10s, 5m; 0 until Ctrl-C.", "10s"),
+    size: int = option("--size BYTES", "Size of each value: 100, 1k.", 100, min=1, max=900_000),
+    producers: int = option("--producers N", "Number of producers.", 1, min=1, max=100),
+    readers: int | None = option(
+        "--readers N", "Number of consumers: 1, or 2 with --group.", min=0, max=100
+    ),
+    group: str | None = option("-g, --group GROUP", "Consumer group that the readers join."),
+    partitions: int = option(
+        "-p, --partitions N", "Partitions of a new topic.", 6, min=1, max=1000
+    ),
+    replication_factor: int | None = option(
+        "-r N",
+        "Replicas of each partition of a new topic; by default 3, or one per broker if"
+        " there are fewer.",
+        min=1,
+    ),
+    settle: str = option(
+        "--settle TIME", "How long to wait at the end until all replicas are in sync.", "60s"
+    ),
+    progress: bool = flag("--progress", "With -o json: print a line of figures twice a second."),
     output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> int:
     """Write and read records, and report lost ones.

@@ -7,11 +7,12 @@ Their callbacks store the values here, since one process runs one command.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 
 from kcluster import command_hints
+from kcluster.cli.parameters import flag, option
 from kcluster.errors import EXIT_USAGE, UsageError
 
 if TYPE_CHECKING:
@@ -28,36 +29,23 @@ def _note(param: typer.CallbackParam, value: Any) -> None:
 
 
 def options(
-    tls: Annotated[
-        bool, typer.Option("--tls", callback=_note, help="Encrypt connections with TLS.")
-    ] = False,
-    ca: Annotated[
-        str | None,
-        typer.Option(
-            metavar="FILE",
-            callback=_note,
-            help="Certificates to trust, as PEM, instead of the system's; implies --tls.",
-        ),
-    ] = None,
-    user: Annotated[
-        str | None, typer.Option(metavar="NAME", callback=_note, help="Sign in as this user.")
-    ] = None,
-    password_file: Annotated[
-        str | None,
-        typer.Option(
-            metavar="FILE",
-            callback=_note,
-            help="File with the user's password. A user that kcluster has made needs none.",
-        ),
-    ] = None,
-    client_config: Annotated[
-        str | None,
-        typer.Option(
-            metavar="FILE",
-            callback=_note,
-            help="Properties file of a Kafka client with all these settings.",
-        ),
-    ] = None,
+    tls: bool = flag("--tls", "Encrypt connections with TLS.", callback=_note),
+    ca: str | None = option(
+        "--ca FILE",
+        "Certificates to trust, as PEM, instead of the system's; implies --tls.",
+        callback=_note,
+    ),
+    user: str | None = option("--user NAME", "Sign in as this user.", callback=_note),
+    password_file: str | None = option(
+        "--password-file FILE",
+        "File with the user's password. A user that kcluster has made needs none.",
+        callback=_note,
+    ),
+    client_config: str | None = option(
+        "--client-config FILE",
+        "Properties file of a Kafka client with all these settings.",
+        callback=_note,
+    ),
 ) -> None:
     """Declares the options."""
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import Annotated
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import UsageError
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
@@ -23,23 +23,14 @@ TAIL_BYTES = 4 << 20
 
 @app.command()
 def logs(
-    who: Annotated[
-        list[str] | None,
-        typer.Argument(
-            metavar="[ID|coordinator|supervisor]...",
-            help="Processes whose logs to print; all by default.",
-        ),
-    ] = None,
+    who: list[str] | None = argument(
+        "[ID|coordinator|supervisor]...",
+        "Processes whose logs to print; all by default.",
+        default=None,
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    follow: Annotated[
-        bool, typer.Option("-f", "--follow", help="Keep running, and print new lines.")
-    ] = False,
-    lines: Annotated[
-        int,
-        typer.Option(
-            "-n", "--lines", min=0, metavar="N", help="How many of the newest lines to print."
-        ),
-    ] = 50,
+    follow: bool = flag("-f, --follow", "Keep running, and print new lines."),
+    lines: int = option("-n, --lines N", "How many of the newest lines to print.", 50, min=0),
 ) -> None:
     """Show log messages of the processes of a cluster.
 

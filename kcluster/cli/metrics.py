@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
 from kcluster import interpreter
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
+from kcluster.cli.parameters import flag, option
 from kcluster.errors import KclusterError, UsageError
 
 if TYPE_CHECKING:
@@ -34,19 +35,11 @@ GROUPS_S = 5.0
 @app.command()
 def metrics(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    port: Annotated[
-        int,
-        typer.Option(
-            "-p",
-            "--port",
-            min=0,
-            max=65535,
-            metavar="PORT",
-            help="Port to listen on; 0 for any free port.",
-        ),
-    ] = PORT,
-    host: Annotated[str, typer.Option(metavar="HOST", help="Address to listen on.")] = "127.0.0.1",
-    once: Annotated[bool, typer.Option("--once", help="Print the metrics once, and exit.")] = False,
+    port: int = option(
+        "-p, --port PORT", "Port to listen on; 0 for any free port.", PORT, min=0, max=65535
+    ),
+    host: str = option("--host HOST", "Address to listen on.", "127.0.0.1"),
+    once: bool = flag("--once", "Print the metrics once, and exit."),
 ) -> None:
     """Serve Prometheus metrics of a cluster.
 

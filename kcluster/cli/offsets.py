@@ -18,6 +18,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, option
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import REASONS, first_kept
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP, delete_records
@@ -31,10 +32,7 @@ app = typer.Typer()
 
 
 Name = Annotated[
-    str,
-    typer.Argument(
-        metavar="NAME[-P]", help="A topic, or one of its partitions: orders, or orders-0."
-    ),
+    str, argument("NAME[-P]", "A topic, or one of its partitions: orders, or orders-0.")
 ]
 
 
@@ -43,14 +41,10 @@ def offsets(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
-    at: Annotated[
-        str | None,
-        typer.Option(
-            metavar="@TIME",
-            help="Also show the offset of the first record at or after this time:"
-            " @2026-01-31T12:00, @-5m.",
-        ),
-    ] = None,
+    at: str | None = option(
+        "--at @TIME",
+        "Also show the offset of the first record at or after this time: @2026-01-31T12:00, @-5m.",
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Show the offsets of a topic's partitions.
@@ -146,19 +140,16 @@ def _reading_offsets(topic: str) -> Iterator[None]:
 @app.command()
 def trim(
     name: Name,
-    before: Annotated[
-        str,
-        typer.Option(
-            metavar="POSITION",
-            help="Delete the records before this position: end, an offset (for one partition),"
-            " or @TIME.",
-        ),
-    ],
+    before: str = option(
+        "--before POSITION",
+        "Delete the records before this position: end, an offset (for one partition), or @TIME.",
+        default=...,
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
-    timeout: Annotated[
-        str, typer.Option(metavar="TIME", help="How long to wait until all replicas have done it.")
-    ] = "30s",
+    timeout: str = option(
+        "--timeout TIME", "How long to wait until all replicas have done it.", "30s"
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Delete the oldest records of a topic.

@@ -11,35 +11,28 @@ import typer
 
 from kcluster.cli import login, output, parameters
 from kcluster.cli.numbers import milliseconds, whole
+from kcluster.cli.parameters import flag, shared
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, TopicPartition, process_meant
 
 __all__ = ["milliseconds"]
 
 ClusterName = Annotated[
-    str,
-    typer.Option(
-        "-c", "--cluster", metavar="NAME", envvar="KCLUSTER_CLUSTER", help="Name of the cluster."
-    ),
+    str, shared("-c, --cluster NAME", "Name of the cluster.", envvar="KCLUSTER_CLUSTER")
 ]
 
 Bootstrap = Annotated[
     str | None,
-    typer.Option(
-        "-b",
-        "--bootstrap",
-        metavar="HOST:PORT",
-        help="Bootstrap address of any Kafka cluster, instead of -c.",
-    ),
+    shared("-b, --bootstrap HOST:PORT", "Bootstrap address of any Kafka cluster, instead of -c."),
 ]
 
-DryRun = Annotated[bool, typer.Option("-n", "--dry-run", help="Print the plan and change nothing.")]
+DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]
 
 Throttle = Annotated[
     str | None,
-    typer.Option(
-        metavar="BYTES",
-        help="Limit copying to and from each broker to this much per second, such as 10M;"
+    shared(
+        "--throttle BYTES",
+        "Limit copying to and from each broker to this much per second, such as 10M;"
         " none removes the limit.",
     ),
 ]
@@ -57,7 +50,7 @@ class Acks(enum.StrEnum):
 
 
 AcksOption = Annotated[
-    Acks, typer.Option(help="Which replicas must store a record before it is acknowledged.")
+    Acks, shared("--acks", "Which replicas must store a record before it is acknowledged.")
 ]
 
 
@@ -67,7 +60,7 @@ class Format(enum.StrEnum):
     JSON = "json"
 
 
-OutputFormat = Annotated[Format, typer.Option("-o", "--output", help="Output format.")]
+OutputFormat = Annotated[Format, shared("-o, --output", "Output format.")]
 
 DEFAULT_CLUSTER = "dev"
 
@@ -75,8 +68,7 @@ DEFAULT_CLUSTER = "dev"
 def commands(app: typer.Typer) -> Any:
     """The command or group of a Typer app. All commands also have the option --quiet, and those
     that take addresses the options of `login`."""
-    shared: parameters.Shared = {"bootstrap": login.options, "second": login.options, "": _common}
-    return parameters.make(app, shared)
+    return parameters.make(app, {"bootstrap": login.options, "second": login.options, "": _common})
 
 
 def _choose_quiet(value: bool) -> None:
@@ -85,12 +77,7 @@ def _choose_quiet(value: bool) -> None:
 
 
 def _common(
-    quiet: Annotated[
-        bool,
-        typer.Option(
-            "-q", "--quiet", callback=_choose_quiet, help="Print no progress and no hints."
-        ),
-    ] = False,
+    quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=_choose_quiet),
 ) -> None:
     """Declares the options that all commands have."""
 

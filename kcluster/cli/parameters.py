@@ -1,7 +1,11 @@
-"""The commands that Typer makes, with what kcluster adds to them.
+"""How commands declare their options and arguments, and how the values are read.
 
-Typer makes a command from a function, whose annotations say what each parameter accepts. This
-module reads the values by the same annotations, in place of Typer, because
+Typer makes a command from a function. Each parameter is declared as `--help` shows it:
+
+    count: int = option("-n, --count N", "Number of records.", 10, min=1)
+
+Its annotation says what it accepts. This module reads the values by the annotations, in place of
+Typer, because
 
 - numbers have units, such as 10M, and choices are accepted in any letter case;
 - config files are checked, and choices are completed, without running a command;
@@ -17,11 +21,11 @@ import copy
 import enum
 import functools
 import inspect
-import types
 import typing
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple
+from types import EllipsisType, UnionType
+from typing import Annotated, Any, Final, NamedTuple, TypeVar
 
 import typer
 
@@ -39,9 +43,35 @@ TRUTHS: Final = {
 }  # fmt: skip
 """What an environment variable can say for an option that takes no value."""
 
+T = TypeVar("T")
+
+
+def option(usage: str, help: str, default: T | EllipsisType | None = None, **more: Any) -> T:
+    """Declare an option. `usage` has its names and its metavar, such as "-n, --count N". With the
+    default `...`, it is required. `more` has further arguments of `typer.Option`."""
+    words = usage.replace(", ", " ").split()
+    metavar = None if words[-1].startswith("-") else words.pop()
+    return typing.cast(T, typer.Option(default, *words, metavar=metavar, help=help, **more))
+
+
+def flag(usage: str, help: str, **more: Any) -> bool:
+    """Declare an option that takes no value, and is false unless it is given."""
+    return option(usage, help, default=False, **more)
+
+
+def shared(usage: str, help: str, **more: Any) -> Any:
+    """Declare an option inside of `Annotated`, for several commands. Each gives it a default."""
+    return option(usage, help, default=..., **more)
+
+
+def argument(metavar: str, help: str, default: T | EllipsisType = ...) -> T:
+    """Declare an argument, which is required unless it has a default. With the metavar "", `--help`
+    shows the name of the parameter."""
+    return typing.cast(T, typer.Argument(default, metavar=metavar or None, help=help))
+
 
 class Declared(NamedTuple):
-    """What the annotation of a parameter says."""
+    """What the declaration of a parameter says."""
 
     kind: type[str | int | float | Path | enum.Enum] = bool
     """The type of a value, or of each value in a list."""
@@ -97,15 +127,15 @@ def choices(param: Any) -> list[str]:
     return [str(member.value) for member in kind] if issubclass(kind, enum.Enum) else []
 
 
-Shared = Mapping[str, Callable[..., None]]
+Additions = Mapping[str, Callable[..., None]]
 """Functions whose options several commands have: those with the parameter of this name, or all
 commands for the name "". The values of the options go to their callbacks alone."""
 
 
-def make(app: typer.Typer, shared: Shared) -> Any:
+def make(app: typer.Typer, additions: Additions) -> Any:
     """Make the command, or the group of commands, of a Typer app."""
     command = typer.main.get_command(app)
-    _prepare(command, [(name, each, _options(each)) for name, each in shared.items()])
+    _prepare(command, [(name, each, _options(each)) for name, each in additions.items()])
     return command
 
 
@@ -116,29 +146,29 @@ def _options(function: Callable[..., None]) -> list[Any]:
     return found
 
 
-def _prepare(command: Any, shared: list[tuple[str, Callable[..., None], list[Any]]]) -> None:
+def _prepare(command: Any, additions: list[tuple[str, Callable[..., None], list[Any]]]) -> None:
     command.get_help_option = functools.partial(_help_option, command.get_help_option)
     if hasattr(command, "commands"):
         for below in command.commands.values():
-            _prepare(below, shared)
+            _prepare(below, additions)
         return
     function = inspect.unwrap(command.callback)
     for param in command.params:
         param.process_value = Reader(param, function)
         _show(param)
     names = {"", *(param.name for param in command.params)}
-    for name, declaring, options in shared:
-        for option in map(copy.copy, options if name in names else ()):
-            option.expose_value = False
-            option.process_value = Reader(option, declaring)
-            command.params.append(option)
+    for name, declaring, options in additions:
+        for param in map(copy.copy, options if name in names else ()):
+            param.expose_value = False
+            param.process_value = Reader(param, declaring)
+            command.params.append(param)
 
 
 def _help_option(make_option: Callable[[Any], Any], context: Any) -> Any:
     """The option --help, which Typer adds to a command when it is first asked for."""
-    option = make_option(context)
-    option.process_value = lambda context, given: option.callback(context, option, given is True)
-    return option
+    param = make_option(context)
+    param.process_value = lambda context, given: param.callback(context, param, given is True)
+    return param
 
 
 def _show(param: Any) -> None:
@@ -168,16 +198,17 @@ def _show(param: Any) -> None:
 def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
     """What a command's function declares for each of its parameters."""
     found = {}
-    for name, kind in typing.get_type_hints(function, include_extras=True).items():
-        option: Any = None
+    kinds = typing.get_type_hints(function, include_extras=True)
+    for name, param in inspect.signature(function).parameters.items():
+        kind, info = kinds[name], param.default
         if typing.get_origin(kind) is Annotated:
-            kind, option, *_ = typing.get_args(kind)
-        if isinstance(kind, types.UnionType):  # `int | None`
+            kind, info, *_ = typing.get_args(kind)
+        if isinstance(kind, UnionType):  # `int | None`
             kind, _ = typing.get_args(kind)
         if typing.get_origin(kind) is list:
             (kind,) = typing.get_args(kind)
-        bounds = getattr(option, "min", None), getattr(option, "max", None)
-        found[name] = Declared(kind, *bounds, getattr(option, "help", None) or "")
+        bounds = getattr(info, "min", None), getattr(info, "max", None)
+        found[name] = Declared(kind, *bounds, getattr(info, "help", None) or "")
     return found
 
 

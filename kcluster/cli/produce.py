@@ -7,7 +7,6 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, nullcontext
-from typing import Annotated
 
 import typer
 
@@ -16,6 +15,7 @@ from kcluster.cli.jsonl import Input, parsed
 from kcluster.cli.kafka import where
 from kcluster.cli.numbers import milliseconds
 from kcluster.cli.options import DEFAULT_CLUSTER, Acks, AcksOption, Bootstrap, ClusterName
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.sender import Sender
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
@@ -44,109 +44,71 @@ class Codec(enum.StrEnum):
 
 @app.command()
 def produce(
-    topic: Annotated[str, typer.Argument(help="Topic to write to.")],
-    value: Annotated[
-        str | None,
-        typer.Argument(
-            help="Value of a single record. Without it, each line of standard input is a record."
-        ),
-    ] = None,
+    topic: str = argument("", "Topic to write to."),
+    value: str | None = argument(
+        "",
+        "Value of a single record. Without it, each line of standard input is a record.",
+        default=None,
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    key: Annotated[
-        str | None, typer.Option("-k", "--key", metavar="KEY", help="Key of every record.")
-    ] = None,
-    key_delimiter: Annotated[
-        str | None,
-        typer.Option(
-            "-K",
-            "--key-delimiter",
-            metavar="TEXT",
-            help="Text between key and value, such as : or \\t. A line without it is an error.",
-        ),
-    ] = None,
-    header: Annotated[
-        list[str] | None,
-        typer.Option(
-            "-H", "--header", metavar="NAME=VALUE", help="Header of every record; can be repeated."
-        ),
-    ] = None,
-    compression: Annotated[
-        Codec, typer.Option("-z", "--compression", help="How record batches are compressed.")
-    ] = Codec.NONE,
-    partition: Annotated[
-        int | None,
-        typer.Option(
-            "-p",
-            "--partition",
-            min=0,
-            metavar="N",
-            help="Partition of every record. By default it is chosen by the key; records without"
-            " a key are spread over all partitions.",
-        ),
-    ] = None,
+    key: str | None = option("-k, --key KEY", "Key of every record."),
+    key_delimiter: str | None = option(
+        "-K, --key-delimiter TEXT",
+        "Text between key and value, such as : or \\t. A line without it is an error.",
+    ),
+    header: list[str] | None = option(
+        "-H, --header NAME=VALUE", "Header of every record; can be repeated."
+    ),
+    compression: Codec = option(
+        "-z, --compression", "How record batches are compressed.", Codec.NONE
+    ),
+    partition: int | None = option(
+        "-p, --partition N",
+        "Partition of every record. By default it is chosen by the key; records without"
+        " a key are spread over all partitions.",
+        min=0,
+    ),
     acks: AcksOption = Acks.ALL,
-    rate: Annotated[
-        float | None,
-        typer.Option(
-            min=0.001, metavar="RATE", help="Maximum records per second; no limit by default."
-        ),
-    ] = None,
-    input_format: Annotated[
-        InputFormat,
-        typer.Option(
-            "-i",
-            "--input",
-            help="lines: each line is a value. jsonl: each line is a JSON object, as printed by"
-            " kcluster consume -o jsonl.",
-        ),
-    ] = InputFormat.LINES,
-    encoding: Annotated[
-        str,
-        typer.Option(
-            metavar="NAME",
-            help="Encoding of the input, such as windows-1252. auto: the encoding of its byte-order"
-            " mark, or else UTF-8. binary: bytes between newlines are written unchanged.",
-        ),
-    ] = encodings.AUTO,
-    request_timeout: Annotated[
-        str,
-        typer.Option(
-            metavar="TIME",
-            help="Send a record again when it is not acknowledged in this time.",
-        ),
-    ] = "10s",
-    delivery_timeout: Annotated[
-        str,
-        typer.Option(
-            metavar="TIME", help="Give up a record that is not acknowledged in this time."
-        ),
-    ] = "1m",
-    idempotence: Annotated[
-        bool,
-        typer.Option(
-            help="Whether brokers recognise a record that is sent again, and store it once. This"
-            " needs --acks all."
-        ),
-    ] = True,
-    transaction: Annotated[
-        str | None,
-        typer.Option(
-            metavar="ID",
-            help="Write all records in one transaction with this transactional id. It is committed"
-            " at the end of the input, and aborted by Ctrl-C.",
-        ),
-    ] = None,
-    abort: Annotated[
-        bool,
-        typer.Option("--abort", help="Abort the --transaction at the end of the input instead."),
-    ] = False,
-    transaction_timeout: Annotated[
-        str,
-        typer.Option(
-            metavar="TIME",
-            help="The cluster aborts a transaction that stays open for longer.",
-        ),
-    ] = "15m",
+    rate: float | None = option(
+        "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
+    ),
+    input_format: InputFormat = option(
+        "-i, --input",
+        "lines: each line is a value. jsonl: each line is a JSON object, as printed by"
+        " kcluster consume -o jsonl.",
+        InputFormat.LINES,
+    ),
+    encoding: str = option(
+        "--encoding NAME",
+        "Encoding of the input, such as windows-1252. auto: the encoding of its byte-order"
+        " mark, or else UTF-8. binary: bytes between newlines are written unchanged.",
+        encodings.AUTO,
+    ),
+    request_timeout: str = option(
+        "--request-timeout TIME",
+        "Send a record again when it is not acknowledged in this time.",
+        "10s",
+    ),
+    delivery_timeout: str = option(
+        "--delivery-timeout TIME", "Give up a record that is not acknowledged in this time.", "1m"
+    ),
+    idempotence: bool = option(
+        "--idempotence/--no-idempotence",
+        "Whether brokers recognise a record that is sent again, and store it once. This"
+        " needs --acks all.",
+        default=True,
+    ),
+    transaction: str | None = option(
+        "--transaction ID",
+        "Write all records in one transaction with this transactional id. It is committed"
+        " at the end of the input, and aborted by Ctrl-C.",
+    ),
+    abort: bool = flag("--abort", "Abort the --transaction at the end of the input instead."),
+    transaction_timeout: str = option(
+        "--transaction-timeout TIME",
+        "The cluster aborts a transaction that stays open for longer.",
+        "15m",
+    ),
     bootstrap: Bootstrap = None,
 ) -> None:
     """Write records to a topic.

@@ -11,6 +11,7 @@ from kcluster.cli import output
 from kcluster.cli.kafka import any_of, refuse
 from kcluster.cli.numbers import number, size
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.parameters import flag, option, shared
 from kcluster.core.metadata.quotas import (
     CLIENT_ID,
     CONSUMER_BYTE_RATE,
@@ -41,15 +42,14 @@ DEFAULT_NAME = "(default)"
 EXAMPLE = "kcluster quota set --client-id app --produce 1M"
 
 ClientId = Annotated[
-    str | None,
-    typer.Option("--client-id", metavar="NAME", help="Quotas of clients with this client id."),
+    str | None, shared("--client-id NAME", "Quotas of clients with this client id.")
 ]
-User = Annotated[str | None, typer.Option("--user", metavar="NAME", help="Quotas of this user.")]
+User = Annotated[str | None, shared("--user NAME", "Quotas of this user.")]
 Default = Annotated[
-    bool, typer.Option("--default", help="Quotas of all client ids without quotas of their own.")
+    bool, shared("--default", "Quotas of all client ids without quotas of their own.")
 ]
 DefaultUser = Annotated[
-    bool, typer.Option("--default-user", help="Quotas of all users without quotas of their own.")
+    bool, shared("--default-user", "Quotas of all users without quotas of their own.")
 ]
 
 
@@ -129,21 +129,15 @@ def set_(
     user: User = None,
     default: Default = False,
     default_user: DefaultUser = False,
-    produce: Annotated[
-        str | None,
-        typer.Option(metavar="RATE", help="Maximum bytes per second to produce: 500K, 1M."),
-    ] = None,
-    consume: Annotated[
-        str | None,
-        typer.Option(metavar="RATE", help="Maximum bytes per second to consume: 500K, 1M."),
-    ] = None,
-    request: Annotated[
-        str | None,
-        typer.Option(
-            metavar="PERCENT",
-            help="Maximum share of a broker's time for requests, in percent: 50, 12.5.",
-        ),
-    ] = None,
+    produce: str | None = option(
+        "--produce RATE", "Maximum bytes per second to produce: 500K, 1M."
+    ),
+    consume: str | None = option(
+        "--consume RATE", "Maximum bytes per second to consume: 500K, 1M."
+    ),
+    request: str | None = option(
+        "--request PERCENT", "Maximum share of a broker's time for requests, in percent: 50, 12.5."
+    ),
 ) -> None:
     """Set quotas of a client id or a user.
 
@@ -175,15 +169,9 @@ def unset(
     user: User = None,
     default: Default = False,
     default_user: DefaultUser = False,
-    produce: Annotated[
-        bool, typer.Option("--produce", help="Remove only the quota for producing.")
-    ] = False,
-    consume: Annotated[
-        bool, typer.Option("--consume", help="Remove only the quota for consuming.")
-    ] = False,
-    request: Annotated[
-        bool, typer.Option("--request", help="Remove only the quota for request time.")
-    ] = False,
+    produce: bool = flag("--produce", "Remove only the quota for producing."),
+    consume: bool = flag("--consume", "Remove only the quota for consuming."),
+    request: bool = flag("--request", "Remove only the quota for request time."),
 ) -> None:
     """Remove quotas of a client id or a user.
 

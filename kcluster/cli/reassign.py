@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -22,6 +22,7 @@ from kcluster.cli.options import (
     broker_ids,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, UsageError
 from kcluster.model import TopicPartition, counted
 
@@ -45,59 +46,31 @@ REMOVES_THROTTLE = "kcluster reassign --wait, or --throttle none"
 
 @app.command()
 def reassign(
-    names: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[TOPIC[-P]]...", help="Topics or partitions; all if none."),
-    ] = None,
+    names: list[str] | None = argument(
+        "[TOPIC[-P]]...", "Topics or partitions; all if none.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    to: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--to", metavar="ID", help="Move all replicas to these brokers, such as 1,2,3."
-        ),
-    ] = None,
-    from_broker: Annotated[
-        list[str] | None,
-        typer.Option("--from-broker", metavar="ID", help="Move replicas away from these brokers."),
-    ] = None,
-    replicas: Annotated[
-        int | None,
-        typer.Option("-r", "--replicas", min=1, metavar="N", help="Set the replication factor."),
-    ] = None,
-    balance: Annotated[
-        bool,
-        typer.Option("--balance", help="Distribute replicas and leaders evenly over the brokers."),
-    ] = False,
-    file: Annotated[
-        Path | None,
-        typer.Option(
-            "-f",
-            "--file",
-            metavar="FILE",
-            help="Read the new replicas from a JSON file for Kafka's kafka-reassign-partitions; -"
-            " for standard input.",
-        ),
-    ] = None,
+    to: list[str] | None = option("--to ID", "Move all replicas to these brokers, such as 1,2,3."),
+    from_broker: list[str] | None = option(
+        "--from-broker ID", "Move replicas away from these brokers."
+    ),
+    replicas: int | None = option("-r, --replicas N", "Set the replication factor.", min=1),
+    balance: bool = flag("--balance", "Distribute replicas and leaders evenly over the brokers."),
+    file: Path | None = option(
+        "-f, --file FILE",
+        "Read the new replicas from a JSON file for Kafka's kafka-reassign-partitions; -"
+        " for standard input.",
+    ),
     throttle: Throttle = None,
-    cancel: Annotated[
-        bool,
-        typer.Option(
-            "--cancel", help="Cancel ongoing reassignments and restore the previous replicas."
-        ),
-    ] = False,
-    status: Annotated[
-        bool, typer.Option("--status", help="Show ongoing reassignments and their progress.")
-    ] = False,
+    cancel: bool = flag(
+        "--cancel", "Cancel ongoing reassignments and restore the previous replicas."
+    ),
+    status: bool = flag("--status", "Show ongoing reassignments and their progress."),
     dry_run: DryRun = False,
-    wait: Annotated[
-        bool,
-        typer.Option(
-            "--wait", help="Wait until all reassignments are complete, then remove the throttle."
-        ),
-    ] = False,
-    timeout: Annotated[
-        str, typer.Option(metavar="TIME", help="Longest time to wait with --wait.")
-    ] = "10m",
+    wait: bool = flag(
+        "--wait", "Wait until all reassignments are complete, then remove the throttle."
+    ),
+    timeout: str = option("--timeout TIME", "Longest time to wait with --wait.", "10m"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Move replicas of partitions to other brokers.

@@ -7,7 +7,7 @@ Each step does only what is still to be done. After an interruption, the same co
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -22,6 +22,7 @@ from kcluster.cli.options import (
     broker_ids,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, option
 from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
 
@@ -39,13 +40,13 @@ and to stop it."""
 
 @app.command(name="remove-broker")
 def remove_broker(
-    id: Annotated[str, typer.Argument(metavar="ID", help="Broker id.")],
+    id: str = argument("ID", "Broker id."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     throttle: Throttle = None,
     dry_run: DryRun = False,
-    timeout: Annotated[
-        str, typer.Option(metavar="TIME", help="Longest time to wait until all replicas are moved.")
-    ] = "10m",
+    timeout: str = option(
+        "--timeout TIME", "Longest time to wait until all replicas are moved.", "10m"
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Move a broker's replicas to other brokers, then remove it.

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import itertools
 import time
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 
@@ -25,6 +25,7 @@ from kcluster.cli.options import (
     broker_ids,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.recovery import recoveries_shown
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNHEALTHY, UsageError
 from kcluster.observe.snapshot import read_image
@@ -40,22 +41,14 @@ POLL_S = 0.02
 
 @app.command()
 def restart(
-    ids: Annotated[
-        list[str] | None, typer.Argument(metavar="[ID]...", help="Broker ids; all brokers if none.")
-    ] = None,
+    ids: list[str] | None = argument("[ID]...", "Broker ids; all brokers if none.", default=None),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    rolling: Annotated[
-        bool,
-        typer.Option(
-            "--rolling", help="Restart one broker after another, instead of all at the same time."
-        ),
-    ] = False,
-    timeout: Annotated[
-        str,
-        typer.Option(
-            metavar="TIME", help="Longest time for each step: stop, start, and getting in sync."
-        ),
-    ] = "60s",
+    rolling: bool = flag(
+        "--rolling", "Restart one broker after another, instead of all at the same time."
+    ),
+    timeout: str = option(
+        "--timeout TIME", "Longest time for each step: stop, start, and getting in sync.", "60s"
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Restart brokers, all at once or one after another.

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, process_ids
+from kcluster.cli.parameters import argument, option
 from kcluster.errors import EXIT_UNKNOWN, UsageError
 from kcluster.model import COORDINATOR, output_id
 
@@ -29,17 +30,11 @@ WIDE_COLUMNS = ["BATCHES", "BYTES", "FIRST TIMESTAMP", "LAST TIMESTAMP", "FILE"]
 
 @app.command()
 def segments(
-    what: Annotated[
-        str | None,
-        typer.Argument(
-            metavar="[TOPIC[-PARTITION]]", help="Only segments of this topic or partition."
-        ),
-    ] = None,
+    what: str | None = argument(
+        "[TOPIC[-PARTITION]]", "Only segments of this topic or partition.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    broker: Annotated[
-        list[str] | None,
-        typer.Option(metavar="ID|coordinator", help="Only the logs of this process."),
-    ] = None,
+    broker: list[str] | None = option("--broker ID|coordinator", "Only the logs of this process."),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """List the segment files of each replica.

@@ -13,12 +13,13 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import Format, OutputFormat, milliseconds
+from kcluster.cli.parameters import flag, option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, UsageError
 from kcluster.model import counted
 
@@ -41,85 +42,49 @@ SHOWN_LINES = 12
 
 @app.command()
 def sim(
-    seed: Annotated[
-        int | None, typer.Option(min=0, metavar="N", help="Run the simulation of this seed.")
-    ] = None,
-    trace: Annotated[
-        bool, typer.Option("--trace", help="With --seed: print every change of state.")
-    ] = False,
-    shrink: Annotated[
-        bool,
-        typer.Option(
-            "--shrink", help="With --seed: find the fewest faults that make the simulation fail."
-        ),
-    ] = False,
-    shrink_runs: Annotated[
-        int | None,
-        typer.Option(
-            min=1,
-            max=100_000,
-            metavar="N",
-            help="With --shrink: maximum number of simulations; 200 by default.",
-        ),
-    ] = None,
-    without: Annotated[
-        str,
-        typer.Option(
-            metavar="3,7-9,12-",
-            help="With --seed: leave out these faults, by their numbers in the trace.",
-        ),
-    ] = "",
-    seeds: Annotated[
-        int | None,
-        typer.Option(min=1, max=SEEDS_MAX, metavar="N", help="Run the simulations of N seeds."),
-    ] = None,
-    first: Annotated[
-        int | None,
-        typer.Option(
-            "--from", min=0, metavar="N", help="With --seeds: the first seed; 1 by default."
-        ),
-    ] = None,
-    jobs: Annotated[
-        int | None,
-        typer.Option(
-            "-j",
-            "--jobs",
-            min=1,
-            max=256,
-            metavar="N",
-            help="With --seeds: number of simulations at a time; by default one per CPU core.",
-        ),
-    ] = None,
-    resume: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FILE",
-            help="With --seeds: store results in this file, and skip seeds that it already has.",
-        ),
-    ] = None,
-    exit_first: Annotated[
-        bool,
-        typer.Option("-x", "--exit-first", help="With --seeds: stop at the first seed that fails."),
-    ] = False,
-    fault_ms: Annotated[
-        int | None,
-        typer.Option(
-            min=0,
-            max=3_600_000,
-            metavar="N",
-            help="How long faults happen, in ms of simulated time; 12000 by default.",
-        ),
-    ] = None,
-    mutant: Annotated[
-        str,
-        typer.Option(
-            metavar="NAME|list",
-            help="Put a historical bug back, to see if the simulation finds it; list prints all.",
-        ),
-    ] = "",
-    timeout: Annotated[
-        str, typer.Option(metavar="TIME", help="Maximum real time for a seed.")
-    ] = "5m",
+    seed: int | None = option("--seed N", "Run the simulation of this seed.", min=0),
+    trace: bool = flag("--trace", "With --seed: print every change of state."),
+    shrink: bool = flag(
+        "--shrink", "With --seed: find the fewest faults that make the simulation fail."
+    ),
+    shrink_runs: int | None = option(
+        "--shrink-runs N",
+        "With --shrink: maximum number of simulations; 200 by default.",
+        min=1,
+        max=100_000,
+    ),
+    without: str = option(
+        "--without 3,7-9,12-",
+        "With --seed: leave out these faults, by their numbers in the trace.",
+        default="",
+    ),
+    seeds: int | None = option(
+        "--seeds N", "Run the simulations of N seeds.", min=1, max=SEEDS_MAX
+    ),
+    first: int | None = option("--from N", "With --seeds: the first seed; 1 by default.", min=0),
+    jobs: int | None = option(
+        "-j, --jobs N",
+        "With --seeds: number of simulations at a time; by default one per CPU core.",
+        min=1,
+        max=256,
+    ),
+    resume: Path | None = option(
+        "--resume FILE",
+        "With --seeds: store results in this file, and skip seeds that it already has.",
+    ),
+    exit_first: bool = flag("-x, --exit-first", "With --seeds: stop at the first seed that fails."),
+    fault_ms: int | None = option(
+        "--fault-ms N",
+        "How long faults happen, in ms of simulated time; 12000 by default.",
+        min=0,
+        max=3_600_000,
+    ),
+    mutant: str = option(
+        "--mutant NAME|list",
+        "Put a historical bug back, to see if the simulation finds it; list prints all.",
+        default="",
+    ),
+    timeout: str = option("--timeout TIME", "Maximum real time for a seed.", "5m"),
     output_format: OutputFormat = Format.TABLE,
 ) -> int:
     """Test kcluster itself in a simulation with faults.

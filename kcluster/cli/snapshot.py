@@ -14,6 +14,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, shared
 
 app = typer.Typer(
     name="snapshot",
@@ -25,10 +26,8 @@ brokers, so it takes little room at first, and is saved and restored in a fracti
     no_args_is_help=True,
 )
 
-Name = Annotated[str, typer.Argument(metavar="SNAPSHOT", help="Name of the snapshot.")]
-Timeout = Annotated[
-    str, typer.Option(metavar="TIME", help="Longest time to wait for starting processes.")
-]
+Name = Annotated[str, argument("SNAPSHOT", "Name of the snapshot.")]
+Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait for starting processes.")]
 
 
 @app.command()

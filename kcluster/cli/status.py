@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import typer
 
@@ -15,6 +15,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import flag, option
 from kcluster.command_hints import typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, address_text, counted, time_text
@@ -53,20 +54,13 @@ REASSIGNMENT_LEGEND = "  + being added  - being removed"
 def status(
     cluster: ClusterName = DEFAULT_CLUSTER,
     output_format: OutputFormat = Format.TABLE,
-    watch: Annotated[
-        bool, typer.Option("-w", "--watch", help="Update the output until Ctrl-C.")
-    ] = False,
-    wait_healthy: Annotated[
-        bool, typer.Option("--wait-healthy", help="Wait until the cluster has no problem.")
-    ] = False,
-    timeout: Annotated[
-        str | None,
-        typer.Option(
-            metavar="TIME",
-            help="Longest time to wait with --wait-healthy. Without it, the wait ends after"
-            f" {STALLED_S:g} s without progress.",
-        ),
-    ] = None,
+    watch: bool = flag("-w, --watch", "Update the output until Ctrl-C."),
+    wait_healthy: bool = flag("--wait-healthy", "Wait until the cluster has no problem."),
+    timeout: str | None = option(
+        "--timeout TIME",
+        "Longest time to wait with --wait-healthy. Without it, the wait ends after"
+        f" {STALLED_S:g} s without progress.",
+    ),
 ) -> int:
     """Show brokers, partitions, segments, sizes and lag.
 

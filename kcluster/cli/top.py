@@ -5,12 +5,13 @@ from __future__ import annotations
 import gc
 import os
 import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds
+from kcluster.cli.parameters import flag, option
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import running_cluster
 
@@ -28,19 +29,10 @@ REFRESH_MS_MIN, REFRESH_MS_MAX = 50, 60_000
 @app.command()
 def top(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    read_only: Annotated[
-        bool,
-        typer.Option("--read-only", help="Disable the keys that change the cluster."),
-    ] = False,
-    refresh: Annotated[
-        str, typer.Option(metavar="TIME", help="Time between two updates of the screen.")
-    ] = "250ms",
-    ascii: Annotated[
-        bool, typer.Option("--ascii", help="Draw with ASCII characters only.")
-    ] = False,
-    mouse: Annotated[
-        bool, typer.Option("--mouse/--no-mouse", help="Whether clicks and the wheel work.")
-    ] = True,
+    read_only: bool = flag("--read-only", "Disable the keys that change the cluster."),
+    refresh: str = option("--refresh TIME", "Time between two updates of the screen.", "250ms"),
+    ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
+    mouse: bool = option("--mouse/--no-mouse", "Whether clicks and the wheel work.", default=True),
 ) -> None:
     """Open the live screen of a cluster.
 

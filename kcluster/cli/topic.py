@@ -17,6 +17,7 @@ from kcluster.cli.options import (
     OutputFormat,
     settings,
 )
+from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, Topic
@@ -31,10 +32,9 @@ app.add_typer(cleanup.app)
 SOURCES = {"start": "start (-X)"}
 """Texts for sources of a setting's value that are not clear by themselves."""
 
-Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the topic.")]
+Name = Annotated[str, argument("NAME", "Name of the topic.")]
 Configs = Annotated[
-    list[str] | None,
-    typer.Option("-X", metavar="KEY=VALUE", help="Set a topic setting; can be repeated."),
+    list[str] | None, shared("-X KEY=VALUE", "Set a topic setting; can be repeated.")
 ]
 
 
@@ -42,25 +42,14 @@ Configs = Annotated[
 def create(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
-    partitions: Annotated[
-        int,
-        typer.Option(
-            "-p",
-            "--partitions",
-            metavar="N",
-            help="Number of partitions; -1 for the cluster's default.",
-        ),
-    ] = -1,
-    replicas: Annotated[
-        int,
-        typer.Option(
-            "-r",
-            "--replicas",
-            "--replication-factor",
-            metavar="N",
-            help="Replicas of each partition; -1 for the cluster's default.",
-        ),
-    ] = -1,
+    partitions: int = option(
+        "-p, --partitions N", "Number of partitions; -1 for the cluster's default.", -1
+    ),
+    replicas: int = option(
+        "-r, --replicas, --replication-factor N",
+        "Replicas of each partition; -1 for the cluster's default.",
+        -1,
+    ),
     config: Configs = None,
     bootstrap: Bootstrap = None,
 ) -> None:
@@ -103,10 +92,7 @@ def _create(
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     output_format: OutputFormat = Format.TABLE,
-    internal: Annotated[
-        bool,
-        typer.Option("--internal", help="Include internal topics, such as __consumer_offsets."),
-    ] = False,
+    internal: bool = flag("--internal", "Include internal topics, such as __consumer_offsets."),
     bootstrap: Bootstrap = None,
 ) -> None:
     """List topics.
@@ -239,15 +225,9 @@ def config(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
     pairs: Configs = None,
-    removed: Annotated[
-        list[str] | None,
-        typer.Option(
-            "-d",
-            "--delete",
-            metavar="KEY",
-            help="Set a setting back to its default; can be repeated.",
-        ),
-    ] = None,
+    removed: list[str] | None = option(
+        "-d, --delete KEY", "Set a setting back to its default; can be repeated."
+    ),
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
@@ -289,21 +269,13 @@ def config(
 def alter(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
-    partitions: Annotated[
-        int | None,
-        typer.Option(
-            "-p", "--partitions", metavar="N", help="New number of partitions; it can only grow."
-        ),
-    ] = None,
+    partitions: int | None = option(
+        "-p, --partitions N", "New number of partitions; it can only grow."
+    ),
     config: Configs = None,
-    delete_config: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--delete-config",
-            metavar="KEY",
-            help="Set a setting back to its default; can be repeated.",
-        ),
-    ] = None,
+    delete_config: list[str] | None = option(
+        "--delete-config KEY", "Set a setting back to its default; can be repeated."
+    ),
     bootstrap: Bootstrap = None,
 ) -> None:
     """Add partitions to a topic, or change its settings.
@@ -344,9 +316,7 @@ def _alter_configs(
 
 @app.command()
 def delete(
-    names: Annotated[
-        list[str], typer.Argument(metavar="NAME...", help="Names of the topics to delete.")
-    ],
+    names: list[str] = argument("NAME...", "Names of the topics to delete."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
 ) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 
@@ -18,6 +18,7 @@ from kcluster.cli.options import (
     OutputFormat,
     parse_partition,
 )
+from kcluster.cli.parameters import argument, option
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
 from kcluster.command_hints import typed
@@ -83,13 +84,9 @@ def ls(
 
 @app.command()
 def describe(
-    names: Annotated[
-        list[str],
-        typer.Argument(
-            metavar="NAME|TOPIC[-PARTITION]...",
-            help="Transactional ids, topics, or partitions like orders-0.",
-        ),
-    ],
+    names: list[str] = argument(
+        "NAME|TOPIC[-PARTITION]...", "Transactional ids, topics, or partitions like orders-0."
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
@@ -249,23 +246,15 @@ def _unknown(admin: Admin, id: str, at: str) -> UsageError:
 
 @app.command()
 def abort(
-    name: Annotated[
-        str,
-        typer.Argument(
-            metavar="NAME|TOPIC-PARTITION",
-            help="A transactional id, or with --offset a partition like orders-0.",
-        ),
-    ],
-    offset: Annotated[
-        int | None,
-        typer.Option(
-            metavar="N", min=0, help="First offset of a hanging transaction in the partition."
-        ),
-    ] = None,
-    confirm: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="Repeat the name here to abort without a question."),
-    ] = None,
+    name: str = argument(
+        "NAME|TOPIC-PARTITION", "A transactional id, or with --offset a partition like orders-0."
+    ),
+    offset: int | None = option(
+        "--offset N", "First offset of a hanging transaction in the partition.", min=0
+    ),
+    confirm: str | None = option(
+        "--confirm NAME", "Repeat the name here to abort without a question."
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
 ) -> None:

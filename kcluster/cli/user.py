@@ -12,6 +12,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.kafka import any_of, refuse, where
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.parameters import argument, shared
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
 from kcluster.supervisor_client import passwords
@@ -33,12 +34,12 @@ Each password is also in a file that only you can read, for `kcluster env` and y
     no_args_is_help=True,
 )
 
-Name = Annotated[str, typer.Argument(metavar="USER", help="Name of the user.")]
+Name = Annotated[str, argument("USER", "Name of the user.")]
 PasswordFile = Annotated[
     Path | None,
-    typer.Option(
-        metavar="FILE",
-        help="File whose first line is the password. Without it, kcluster makes one up.",
+    shared(
+        "--password-file FILE",
+        "File whose first line is the password. Without it, kcluster makes one up.",
     ),
 ]
 

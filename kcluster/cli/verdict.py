@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from kcluster.cli import output
+from kcluster.cli.parameters import shared
 from kcluster.model import counted
 
 if TYPE_CHECKING:
@@ -25,11 +26,7 @@ class VerdictFormat(enum.StrEnum):
 
 VerdictOutput = Annotated[
     VerdictFormat,
-    typer.Option(
-        "-o",
-        "--output",
-        help="Output format: text, JSON, JUnit XML, or a page with a time line.",
-    ),
+    shared("-o, --output", "Output format: text, JSON, JUnit XML, or a page with a time line."),
 ]
 
 NOT_REPEATED = ("output_format", "progress")
