@@ -15,16 +15,17 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-COMMANDS = frozenset({
+COMMANDS = (
     "up", "run", "down", "purge", "forget", "ls", "version", "env", "doctor", "status", "top",
     "learn", "events", "why", "logs", "metrics", "segments", "dump-segment", "verify",
     "kill-broker", "start-broker", "stop-broker", "restart-broker", "pause-broker",
-    "resume-broker", "add-broker", "remove-broker", "fault", "heal", "clock", "reassign",
-    "restart", "elect-leaders", "topic", "produce", "consume", "group", "groups", "transaction",
-    "user", "quota", "acl", "cert", "snapshot", "load", "chaos", "bench", "sim", "config",
+    "resume-broker", "add-broker", "remove-broker", "fault", "heal", "reassign", "restart",
+    "elect-leaders", "topic", "produce", "consume", "group", "groups", "transaction", "user",
+    "quota", "acl", "cert", "snapshot", "clock", "load", "chaos", "bench", "sim", "config",
     "completion",
-})  # fmt: skip
-"""All commands. They tell a command line from a sentence such as "kcluster has no TLS"."""
+)  # fmt: skip
+"""All commands, in the order of `--help`. They also tell a command line from a sentence such as
+"kcluster has no TLS"."""
 
 GROUPS = frozenset({
     "fault", "clock", "topic", "group", "transaction", "user", "quota", "acl", "cert", "snapshot",

@@ -30,7 +30,7 @@ KNOW_EACH_OTHER = {
 }
 """Imports between modules of one subject, the second of which also needs the first."""
 
-UNSORTED = ("kcluster.cli.", "kcluster.world.")
+UNSORTED = ("kcluster.world.",)
 """Packages in which further modules import each other."""
 
 PURE = ("core", "wire", "check", "model.py", "config.py", "limits.py", "errors.py")

@@ -1,21 +1,18 @@
 """The command line.
 
-main        finds the module of a command, runs it, and prints errors
+main        runs a command, and prints errors
+registry    finds the module of a command
 output      prints: data to standard output, notes and errors to standard error
 parameters  declares options and arguments, and reads their values
 options     options that several commands share
 login       how commands with --bootstrap connect and sign in
 defaults    option values from config files and environment variables
 
-A command is in the file with its name. These are in other files:
+A command is in the file with its name, or in the one that `registry.MODULES` names. These commands
+of groups are in other files:
 
-kill        kill-broker
-brokers     start-, stop-, restart-, pause-, resume- and add-broker
-remove      remove-broker
-clusters    down, purge, forget, ls, version
-dump        dump-segment
-elect       elect-leaders
 offsets     topic offsets, topic trim
+cleanup     topic cleanup
 chaos_run   chaos run, ls and show
 
 The remaining files help several commands: `records` for produce and consume, `kafka` for requests

@@ -21,11 +21,6 @@ from kcluster.errors import UsageError
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
 
 
-@app.callback()
-def bench() -> None:
-    pass
-
-
 @app.command()
 def produce(
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -17,7 +17,10 @@ from itertools import combinations, pairwise
 from pathlib import Path
 from typing import Any
 
-from kcluster.cli.main import HIDDEN, MODULES
+from kcluster.command_hints import COMMANDS
+
+HIDDEN = frozenset({"groups"})
+"""Short forms of other commands, which are not listed."""
 
 Candidates = Iterator[tuple[str, str]]
 """Pairs (word, description). Words that do not begin with the incomplete word are removed later."""
@@ -44,7 +47,7 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
     command = next((word for word in before if not word.startswith("-")), "")
     if not command:
         found = _commands()
-    elif any(command in names for names in MODULES.values()):
+    elif command in COMMANDS:
         found = _of_command(command, before, current)
     else:
         return
@@ -52,16 +55,13 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
 
 
 def _commands() -> Candidates:
-    for names in MODULES.values():
-        yield from ((name, "") for name in names if name not in HIDDEN)
-    yield from (("--help", ""),)
+    yield from ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
 
 
 def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
-    from kcluster.cli.main import make_app
-    from kcluster.cli.options import commands
+    from kcluster.cli import registry
 
-    command: Any = commands(make_app(name))
+    command = registry.commands(name)
     path: list[str] = []
     rest = list(before)
     while hasattr(command, "commands") and rest:

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 import typer
 
-from kcluster.cli import defaults, output
-from kcluster.cli.options import Format, OutputFormat, commands
+from kcluster.cli import defaults, output, registry
+from kcluster.cli.options import Format, OutputFormat
 
 app = typer.Typer(
     name="config",
@@ -90,9 +90,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
 
 
 def _values() -> Iterator[Value]:
-    from kcluster.cli.main import make_app
-
-    root: Any = commands(make_app())
+    root = registry.commands()
     values = defaults.read(defaults.files())
     for name, command in root.commands.items():
         defaults.name_variables(command, (name,))

@@ -27,6 +27,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
+from kcluster.command_hints import COMMANDS
 from kcluster.errors import UsageError
 
 PROJECT_FILE = Path("kcluster.toml")
@@ -112,8 +113,8 @@ def default_map(root: Any, command: str, values: Values) -> dict[str, Any]:
     for path, (_, file) in values.items():
         if path == (CLUSTER,):
             continue
-        if path[0] not in _command_names() or len(path) == 1:
-            _unknown(path, 0, file, [CLUSTER, *_command_names()])
+        if path[0] not in COMMANDS or len(path) == 1:
+            _unknown(path, 0, file, [CLUSTER, *COMMANDS])
     if command not in root.commands:
         return {}
     return {command: _command_defaults(root.commands[command], (command,), values)}
@@ -208,12 +209,6 @@ def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
         is_value = len(keys) == at + 1
         why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
     raise UsageError(f"{file}: unknown key {'.'.join(keys)}", why, "kcluster config --help", 2)
-
-
-def _command_names() -> list[str]:
-    from kcluster.cli.main import MODULES
-
-    return [name for names in MODULES.values() for name in names]
 
 
 def name_variables(command: Any, path: Keys) -> None:

@@ -1,8 +1,4 @@
-"""The entry point of `kcluster`: finds the module of a command, runs it, and prints errors.
-
-Only the module of the given command is imported, because importing all takes long; `--help` imports
-all of them. Each module has a Typer `app`. When the app has a name, its commands form a group, such
-as `kcluster topic create`; otherwise they are commands of kcluster itself.
+"""The entry point of `kcluster`: runs a command, and prints errors.
 
 For `up`, the supervisor process is started before anything else is imported, so that both processes
 import their code at the same time.
@@ -13,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import gc
 import importlib
-import importlib.util
 import os
 import sys
 
@@ -21,60 +16,7 @@ TYPE_CHECKING = False  # not imported from `typing`, which would delay the start
 if TYPE_CHECKING:
     from typing import Any
 
-    import typer
-
     from kcluster.errors import UsageError
-
-MODULES = {
-    "up": ("up",),
-    "run": ("run",),
-    "clusters": ("down", "purge", "forget", "ls", "version"),
-    "env": ("env",),
-    "doctor": ("doctor",),
-    "status": ("status",),
-    "top": ("top",),
-    "learn": ("learn",),
-    "events": ("events",),
-    "why": ("why",),
-    "logs": ("logs",),
-    "metrics": ("metrics",),
-    "segments": ("segments",),
-    "dump": ("dump-segment",),
-    "verify": ("verify",),
-    "kill": ("kill-broker",),
-    "brokers": (
-        "start-broker", "stop-broker", "restart-broker", "pause-broker", "resume-broker",
-        "add-broker",
-    ),
-    "remove": ("remove-broker",),
-    "fault": ("fault",),
-    "heal": ("heal",),
-    "reassign": ("reassign",),
-    "restart": ("restart",),
-    "elect": ("elect-leaders",),
-    "topic": ("topic",),
-    "produce": ("produce",),
-    "consume": ("consume",),
-    "group": ("group",),
-    "groups": ("groups",),
-    "transaction": ("transaction",),
-    "user": ("user",),
-    "quota": ("quota",),
-    "acl": ("acl",),
-    "cert": ("cert",),
-    "snapshot": ("snapshot",),
-    "clock": ("clock",),
-    "load": ("load",),
-    "chaos": ("chaos",),
-    "bench": ("bench",),
-    "sim": ("sim",),
-    "config": ("config",),
-    "completion": ("completion",),
-}  # fmt: skip
-"""For each module in `kcluster.cli`, its commands. `--help` lists them in this order."""
-
-HIDDEN = frozenset({"groups"})
-"""Short forms of other commands, which are not listed."""
 
 
 def main() -> None:
@@ -176,14 +118,13 @@ def _without_program(command: str, arguments: list[str]) -> tuple[list[str], lis
 def _dispatch(command: str, arguments: list[str], program: list[str]) -> int:
     import typer
 
-    from kcluster.cli.options import commands
+    from kcluster.cli import registry
     from kcluster.cli.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
-    app = make_app(command)
+    root = registry.commands(command)
     gc.freeze()
     gc.enable()
-    root = commands(app)
     try:
         result = root(
             args=[*arguments, *program],
@@ -211,12 +152,8 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
 
     It suggests a corrected command line when one can be found.
     """
-
-    from kcluster.cli import options, suggest
+    from kcluster.cli import suggest
     from kcluster.errors import UsageError
-
-    def commands() -> Any:
-        return options.commands(make_app())
 
     context: Any = getattr(problem, "ctx", None)
     message = problem.format_message().rstrip(".")
@@ -226,13 +163,13 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
     option = getattr(problem, "option_name", None)
     is_root = context is None or context.parent is None
     if message.startswith("No such command") or (option and is_root and arguments[1:]):
-        return suggest.unknown_command(arguments, commands)
+        return suggest.unknown_command(arguments)
     if option:
-        found = suggest.unknown_option(option, arguments, context.command, commands)
+        found = suggest.unknown_option(option, arguments, context.command)
         if found is not None:
             return found
     elif message.startswith("Got unexpected extra argument"):
-        found = suggest.extra_argument(arguments, commands)
+        found = suggest.extra_argument(arguments)
         if found is not None:
             return found
     path = context.command_path if context is not None else "kcluster"
@@ -259,32 +196,6 @@ def _usage(context: Any) -> str:
         return ""
     pieces = context.command.collect_usage_pieces(context)
     return " ".join(["usage:", context.command_path, *pieces])
-
-
-def make_app(command: str = "") -> typer.Typer:
-    """The Typer app with the module of `command`; with all modules when no module has it."""
-    import typer
-
-    app = typer.Typer(
-        name="kcluster",
-        help="A real, replicated, Kafka-compatible log cluster on this machine.",
-        add_completion=False,
-        no_args_is_help=True,
-        rich_markup_mode=None,
-        pretty_exceptions_enable=False,
-        context_settings={"help_option_names": ["-h", "--help"]},
-    )
-    app.callback()(_kcluster)
-    modules = [module for module, commands in MODULES.items() if command in commands]
-    for module in modules or MODULES:
-        name = f"kcluster.cli.{module}"
-        if importlib.util.find_spec(name) is not None:
-            app.add_typer(importlib.import_module(name).app)
-    return app
-
-
-def _kcluster() -> None:
-    pass
 
 
 if __name__ == "__main__":

@@ -5,13 +5,10 @@ from __future__ import annotations
 import contextlib
 import enum
 from collections.abc import Container
-from typing import Annotated, Any
+from typing import Annotated
 
-import typer
-
-from kcluster.cli import login, output, parameters
 from kcluster.cli.numbers import milliseconds, whole
-from kcluster.cli.parameters import flag, shared
+from kcluster.cli.parameters import shared
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, TopicPartition, process_meant
 
@@ -63,23 +60,6 @@ class Format(enum.StrEnum):
 OutputFormat = Annotated[Format, shared("-o, --output", "Output format.")]
 
 DEFAULT_CLUSTER = "dev"
-
-
-def commands(app: typer.Typer) -> Any:
-    """The command or group of a Typer app. All commands also have the option --quiet, and those
-    that take addresses the options of `login`."""
-    return parameters.make(app, {"bootstrap": login.options, "second": login.options, "": _common})
-
-
-def _choose_quiet(value: bool) -> None:
-    if value:
-        output.be_quiet()
-
-
-def _common(
-    quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=_choose_quiet),
-) -> None:
-    """Declares the options that all commands have."""
 
 
 def broker_ids(texts: list[str] | None) -> list[int]:

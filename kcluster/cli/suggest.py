@@ -18,9 +18,10 @@ import difflib
 import itertools
 import re
 import shlex
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from kcluster.cli import registry
 from kcluster.cli.elsewhere import (
     DELETING,
     EXAMPLES,
@@ -115,9 +116,9 @@ class Commands(NamedTuple):
         return [*self.find(name).name, "--help"]
 
 
-def unknown_command(arguments: Sequence[str], commands: Callable[[], Any]) -> UsageError:
+def unknown_command(arguments: Sequence[str]) -> UsageError:
     """The error for a command line that names no command, with a suggestion."""
-    known = Commands(commands())
+    known = Commands(registry.commands())
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
@@ -245,10 +246,10 @@ def _with_arguments(name: Words, tail: Words) -> Meant:
     return Meant(name, rest, others)
 
 
-def extra_argument(arguments: Sequence[str], commands: Callable[[], Any]) -> UsageError | None:
+def extra_argument(arguments: Sequence[str]) -> UsageError | None:
     """The error for an argument that may be the name of a cluster, or the id of a broker, as in
     `down other` and `down 2`. None when it is neither."""
-    known = Commands(commands())
+    known = Commands(registry.commands())
     command, name, rest = known.find(list(arguments))
     if any(param.param_type_name == "argument" for param in command.params):
         return None
@@ -268,14 +269,12 @@ def extra_argument(arguments: Sequence[str], commands: Callable[[], Any]) -> Usa
 # --- options ----------------------------------------------------------------------------------
 
 
-def unknown_option(
-    option: str, arguments: Sequence[str], command: Any, commands: Callable[[], Any]
-) -> UsageError | None:
+def unknown_option(option: str, arguments: Sequence[str], command: Any) -> UsageError | None:
     """The error for an option that the command does not have; None when no other is similar."""
     if option in LOGIN:
         why = "this command uses connections of the cluster's owner, who needs no login"
         return _refusal(f"there is no option {option!r}", why, _without_login(arguments, command))
-    known = Commands(commands())
+    known = Commands(registry.commands())
     _, name, rest = known.find(list(arguments))
     if option in _positions(name):
         line = known.suggested([_with_arguments(name, rest)])

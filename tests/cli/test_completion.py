@@ -11,6 +11,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.completion import SCRIPTS, Shell
+from kcluster.command_hints import COMMANDS
 from kcluster.processes.snapshot_files import Snapshot, complete, copy_cluster
 from kcluster.processes.workdir import Workdir
 
@@ -90,8 +91,7 @@ def test_completing_a_command_imports_no_slow_library(home: Path) -> None:
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     *commands, imported = done.stdout.splitlines()
     assert imported == "[]"
-    known = {name for names in main.MODULES.values() for name in names}
-    assert set(commands) & known == known - main.HIDDEN
+    assert set(commands) == {*COMMANDS, "--help"} - {"groups"}
 
 
 @pytest.mark.parametrize("shell", Shell)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import ahead, defaults, main, options, up
+from kcluster.cli import ahead, defaults, main, registry, up
 
 Requests = list[dict[str, Any]]
 
@@ -140,7 +140,7 @@ def test_cluster_at_the_top_of_the_file_applies_to_every_command(
 def test_a_nested_table_sets_options_of_a_command_in_a_group(project: Path) -> None:
     (project / "kcluster.toml").write_text("[topic.create]\npartitions = 6\n[group.ls]\n")
 
-    root: Any = options.commands(main.make_app("topic"))
+    root: Any = registry.commands("topic")
     values = defaults.read(defaults.files())
     assert defaults.default_map(root, "topic", values)["topic"]["create"] == {"partitions": "6"}
 

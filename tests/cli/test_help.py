@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kcluster import command_hints
-from kcluster.cli import main, options
+from kcluster.cli import main, registry
 from tests.pages import PAGES, blocks
 
 WIDTH_MAX = 100
@@ -25,7 +25,7 @@ def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]
         yield from commands(below, (*path, name))
 
 
-ROOT: Any = options.commands(main.make_app())
+ROOT: Any = registry.commands()
 ALL = sorted(commands(ROOT))
 
 

@@ -6,8 +6,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import main, numbers, parameters, records
-from kcluster.cli.options import commands
+from kcluster.cli import main, numbers, parameters, records, registry
 from kcluster.client_core.places import From, Place
 from kcluster.errors import UsageError
 
@@ -86,7 +85,7 @@ def test_every_option_that_is_a_number_takes_units() -> None:
                     assert reader.read("1k") == 1000, param.name
                     assert reader.read("1_000") == 1000, param.name
 
-    look(commands(main.make_app()))
+    look(registry.commands())
     assert found > 30
 
 

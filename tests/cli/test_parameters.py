@@ -6,10 +6,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import main, parameters
-from kcluster.cli.options import commands
+from kcluster.cli import parameters, registry
 
-UP: Any = commands(main.make_app("up")).commands["up"]
+UP: Any = registry.commands("up").commands["up"]
 
 
 def parse(*words: str) -> dict[str, Any]:
@@ -46,7 +45,7 @@ def test_a_number_outside_its_range_is_refused(value: str) -> None:
 
 
 def test_choices_are_known_without_running_a_command() -> None:
-    status: Any = commands(main.make_app("status")).commands["status"]
+    status: Any = registry.commands("status").commands["status"]
     known = {param.name: parameters.choices(param) for param in status.params}
     assert known["output_format"] == ["table", "wide", "json"]
     assert known["cluster"] == []

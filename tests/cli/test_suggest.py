@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import main, options
+from kcluster.cli import main, registry
 from kcluster.cli.elsewhere import DELETING, EXAMPLES, NEEDED, SCRIPTS, WORDS
 from kcluster.cli.suggest import Commands, unknown_command
 from tests.cli.test_help import ALL, ROOT
@@ -18,7 +18,7 @@ KNOWN = Commands(ROOT)
 @pytest.fixture(autouse=True)
 def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the same commands for all command lines, because it takes long to make them."""
-    monkeypatch.setattr(options, "commands", lambda app: ROOT)
+    monkeypatch.setattr(registry, "commands", lambda name="": ROOT)
 
 
 @pytest.mark.parametrize(
@@ -152,8 +152,7 @@ def test_every_suggestion_can_be_run(
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     scripts = {f"{name} {action}".strip() for name in SCRIPTS for action in SCRIPTS[name]}
     hints = {
-        unknown_command([*line.split(), *argument.split()], lambda: ROOT).hint
-        for line in WORDS.keys() | scripts
+        unknown_command([*line.split(), *argument.split()]).hint for line in WORDS.keys() | scripts
     }
     assert len(hints) > 20
     for _, *line in map(shlex.split, hints):

@@ -10,6 +10,7 @@ import pytest
 
 from kcluster.cli import ahead, main, output
 from kcluster.cli.options import broker_ids, milliseconds, settings
+from kcluster.command_hints import COMMANDS
 from kcluster.errors import UsageError
 
 
@@ -169,12 +170,11 @@ def in_a_shell(line: str) -> subprocess.CompletedProcess[str]:
 def test_help_names_every_command_once(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["--help"]) == 0
     text = capsys.readouterr().out
-    for commands in main.MODULES.values():
-        for command in commands:
-            assert text.count(f"\n  {command} ") == (command not in main.HIDDEN)
+    for command in COMMANDS:
+        assert text.count(f"\n  {command} ") == (command != "groups")
 
 
-@pytest.mark.parametrize("command", [word for words in main.MODULES.values() for word in words])
+@pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run([command, "--help"]) == 0
     assert "Usage: kcluster " + command in capsys.readouterr().out

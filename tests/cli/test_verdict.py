@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import main, options
+from kcluster.cli import registry
 from kcluster.cli.verdict import command_of
 
-ROOT: Any = options.commands(main.make_app())
+ROOT: Any = registry.commands()
 
 
 def context(line: str) -> Any:

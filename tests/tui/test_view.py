@@ -223,17 +223,14 @@ def test_each_action_has_its_equivalent_command() -> None:
 
 
 def test_every_command_that_is_shown_exists() -> None:
-    from typer.main import get_command
+    from kcluster.command_hints import COMMANDS
 
-    from kcluster.cli.main import make_app
-
-    known = set(get_command(make_app()).commands)  # type: ignore[attr-defined]
     view = updated()
     made = [actions.kill(view, 1), actions.pause(view, 1), actions.resume(view, 1),
             actions.start(view, 1), actions.restart(view, 1), actions.stop(view, 1),
             actions.add_broker(view), actions.elect_leaders(view), actions.heal(view)]  # fmt: skip
     shown = [action.command for action in made] + [actions.load_command(view)]
-    assert {line.split()[1] for line in shown} <= known
+    assert {line.split()[1] for line in shown} <= set(COMMANDS)
 
 
 def test_a_broker_that_does_not_exist_cannot_be_selected() -> None:
