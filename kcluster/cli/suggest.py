@@ -18,29 +18,30 @@ import difflib
 import itertools
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from kcluster.cli import registry
 from kcluster.cli.elsewhere import (
     DELETING,
     EXAMPLES,
-    LEFT_OUT,
     NEEDED,
     OPTIONS,
     POSITIONS,
+    PREFIXES,
     SCRIPTS,
+    VERBS,
     WORDS,
 )
 from kcluster.cli.options import process_ids
 from kcluster.cli.parameters import ClickException
-from kcluster.command_hints import LOGIN
+from kcluster.command_hints import COMMANDS, GROUPS, LOGIN
 from kcluster.errors import EXIT_USAGE, UsageError
 
 SIMILARITY_MIN = 0.7
 """Names with at least this `difflib` ratio count as misspellings of each other."""
 
-WORDS_MAX = 4
+WORDS_MAX = 2
 """Number of words in the longest entry of WORDS."""
 
 BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove-broker"}
@@ -158,8 +159,7 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
     if typed[:1] == ["help"]:
         yield Meant(typed[1:], [], ["--help"])
         return
-    if typed[:1] in (["rpk"], ["kafka"]):
-        typed = typed[1:]
+    typed = _reordered(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
     script = _script(typed, tail)
     if script is not None:
         yield script
@@ -169,7 +169,7 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
         yield Meant(group, below, tail)
         return
     for count in range(min(WORDS_MAX, len(typed)), 0, -1):
-        target = WORDS.get(" ".join(typed[:count]).lower().replace("_", "-"))
+        target = WORDS.get(" ".join(typed[:count]).lower())
         if target is None:
             continue
         rest = typed[count:]
@@ -181,31 +181,46 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
         yield Meant(target.split(), rest, tail)
         if count == 1:  # `describe orders`
             for kind in ("topic", "group"):
-                words = f"{kind} {typed[0]}"
-                yield Meant(WORDS.get(words, words).split(), rest, tail)
+                yield Meant([kind, _own_verb(typed[0], known.root.commands[kind])], rest, tail)
         return
-    similar = _similar(below[0].lower(), group, command) if below else []
+    similar = _similar(_own_verb(below[0].lower(), command), command.commands) if below else None
     if similar:
-        yield Meant(similar, below[1:], tail)
+        yield Meant([*group, similar], below[1:], tail)
     elif group:
         yield Meant([*group, "describe"], below, tail)
+
+
+def _reordered(typed: Words) -> Words:
+    """The words with a verb and its noun in the order of kcluster: `topic create` for
+    `create topic` and `create-topic`, and `kill-broker` for `kill broker` and `broker kill`."""
+    match typed:
+        case ["broker", verb, *rest] | [verb, "broker", *rest] if f"{verb}-broker" in COMMANDS:
+            return [f"{verb}-broker", *rest]
+    match [*typed[0].split("-"), *typed[1:]] if typed else []:
+        case [verb, noun, *rest] if any(verb in verbs for verbs in VERBS):
+            if (group := noun.removesuffix("s")) in GROUPS:
+                return [group, verb, *rest]
+    return typed
+
+
+def _own_verb(word: str, group: Any) -> str:
+    """The command of a group that has the same meaning as `word`; without one, the word itself."""
+    same = next((verbs for verbs in VERBS if word in verbs), set())
+    return next((name for name in group.commands if name in same), word)
 
 
 def _are_brokers(words: Words) -> bool:
     return bool(words) and all(re.fullmatch(r"(broker-)?\d+(,\d+)*", word) for word in words)
 
 
-def _similar(word: str, group: Words, command: Any) -> Words:
-    """The command of a group whose name, or whose name in another tool, is similar to `word`."""
-    if len(word) <= 2:
-        return []
-    others = [(words.split(), target.split()) for words, target in WORDS.items()]
-    names = {words[-1]: target for words, target in others if words[:-1] == group}
-    names |= {name: [*group, name] for name in command.commands}
+def _similar(word: str, names: Collection[str]) -> str | None:
+    """The one of the names that is `word`, or has a similar spelling."""
+    if word in names:
+        return word
     first, _, _ = word.partition("-")
     near = [name for name in names if name.startswith(word) or name == first]
     near = near or difflib.get_close_matches(word, names, 1, SIMILARITY_MIN)
-    return names[near[0]] if near else []
+    return near[0] if near and len(word) > 2 else None
 
 
 def _script(typed: Words, tail: Words) -> Meant | None:
@@ -239,10 +254,8 @@ def _with_arguments(name: Words, tail: Words) -> Meant:
         flag, equals, value = word.partition("=")
         if flag in positions:
             rest += [value] if equals else itertools.islice(words, 1)
-        elif flag not in LEFT_OUT:
+        else:
             others.append(word)
-        elif not equals:
-            next(words, "")
     return Meant(name, rest, others)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main, registry
-from kcluster.cli.elsewhere import DELETING, EXAMPLES, NEEDED, SCRIPTS, WORDS
+from kcluster.cli.elsewhere import DELETING, EXAMPLES, NEEDED, SCRIPTS, VERBS, WORDS
 from kcluster.cli.suggest import Commands, unknown_command
 from tests.cli.test_help import ALL, ROOT
 
@@ -39,12 +39,15 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
         ("remove orders", "topic delete orders"),
         ("remove 3", "remove-broker 3"),
         ("broker kill 2", "kill-broker 2"),
+        ("kill broker 2", "kill-broker 2"),
+        ("list topics", "topic ls"),
+        ("user delete alice", "user rm alice"),
         ("help topic", "topic --help"),
         ("create", "up"),
         ("reset billing", "group reset billing --to earliest --dry-run"),
         ("kill -c other", "kill-broker -c other 2"),
         ("topics create orders", "topic create orders"),
-        ("cluster txn describe billing", "transaction describe billing"),
+        ("txn describe billing", "transaction describe billing"),
         # What deletes data is suggested only for what was named.
         ("destroy", "purge --help"),
         ("destroy -c other", "purge -c other"),
@@ -83,10 +86,6 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
             "consume orders --from start --group g",
         ),
         (
-            "kafka-configs --alter --entity-type topics --entity-name orders --add-config a=1",
-            "topic config orders -X a=1",
-        ),
-        (
             "kafka-consumer-groups --reset-offsets --group g --topic t --to-earliest",
             "group reset g --topic t --to earliest --dry-run",
         ),
@@ -98,8 +97,7 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
             "kafka-acls --add --allow-principal User:a --operation Read --topic orders",
             "acl add --allow-principal User:a --operation Read --topic orders",
         ),
-        ("kafka-transactions.sh --bootstrap-server h:1 list", "transaction ls --bootstrap h:1"),
-        ("kafka-transactions describe --transactional-id billing", "transaction describe billing"),
+        ("transaction describe --transactional-id billing", "transaction describe billing"),
         ("consume orders --from-beginning", "consume orders --from start"),
         ("produce orders --bootstrap-server h:1", "produce orders --bootstrap h:1"),
         ("consume --topic orders --from-beginning", "consume orders --from start"),
@@ -151,8 +149,10 @@ def test_every_suggestion_can_be_run(
     """Without a cluster, it ends with another exit code than that for wrong usage."""
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     scripts = {f"{name} {action}".strip() for name in SCRIPTS for action in SCRIPTS[name]}
+    verbs = {f"{verb} topic" for verb in set().union(*VERBS) - {"ls"}}  # `ls` is a command
     hints = {
-        unknown_command([*line.split(), *argument.split()]).hint for line in WORDS.keys() | scripts
+        unknown_command([*line.split(), *argument.split()]).hint
+        for line in WORDS.keys() | scripts | verbs
     }
     assert len(hints) > 20
     for _, *line in map(shlex.split, hints):
@@ -162,7 +162,7 @@ def test_every_suggestion_can_be_run(
 
 
 def test_every_suggestion_names_an_existing_command() -> None:
-    targets = {*WORDS.values(), *EXAMPLES, *NEEDED, *DELETING} - {"restart --rolling"}
+    targets = {*WORDS.values(), *EXAMPLES, *NEEDED, *DELETING}
     targets |= {target for actions in SCRIPTS.values() for target in actions.values()}
     assert targets <= {" ".join(path) for path in ALL}
 
