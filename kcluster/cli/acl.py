@@ -254,15 +254,20 @@ def _described(admin: Admin, asked: AclFilter, at: str) -> Iterable[Acl]:
     )
     for resource in response.resources:
         for each in resource.acls:
-            yield Acl(
-                Resource(resource.resource_type),
-                Pattern(resource.pattern_type),
-                resource.resource_name,
-                each.principal,
-                each.host,
-                Operation(each.operation),
-                Permission(each.permission_type),
-            )
+            yield _acl(resource, each)
+
+
+def _acl(resource: Any, entry: Any) -> Acl:
+    """The ACL whose fields are in these parts of a DescribeAcls or DeleteAcls response."""
+    return Acl(
+        Resource(resource.resource_type),
+        Pattern(resource.pattern_type),
+        resource.resource_name,
+        entry.principal,
+        entry.host,
+        Operation(entry.operation),
+        Permission(entry.permission_type),
+    )
 
 
 @app.command()
@@ -311,17 +316,7 @@ def _delete(admin: Admin, asked: Sequence[AclFilter], at: str) -> None:
         refuse("the ACLs were not removed", result.error_code, result.error_message, hint)
         for each in result.matching_acls:
             refuse("an ACL was not removed", each.error_code, each.error_message, hint)
-            found.append(
-                Acl(
-                    Resource(each.resource_type),
-                    Pattern(each.pattern_type),
-                    each.resource_name,
-                    each.principal,
-                    each.host,
-                    Operation(each.operation),
-                    Permission(each.permission_type),
-                )
-            )
+            found.append(_acl(each, each))
     for acl in dict.fromkeys(found):
         output.tick(f"removed: {_sentence(acl)}")
     if not found:

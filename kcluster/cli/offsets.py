@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime
 from typing import Annotated, Any
 
 import typer
@@ -89,18 +88,13 @@ def offsets(
     ]
     table = [[*row.values()] for row in rows]
     for line in table:
-        line[5] = None if line[5] is None else _time(line[5])
+        line[5] = output.moment(line[5])
     left = "TIME OF NEWEST"
     output.table(columns, table, numbers=[column for column in columns if column != left])
 
 
 def _known(value: int) -> int | None:
     return value if value >= 0 else None
-
-
-def _time(timestamp_ms: int) -> str:
-    moment = datetime.fromtimestamp(timestamp_ms / 1000).astimezone()
-    return moment.isoformat(sep=" ", timespec="milliseconds")[:-6]
 
 
 def _position(text: str, example: str, *places: Place) -> From:

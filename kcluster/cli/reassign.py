@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -83,57 +83,42 @@ def reassign(
     kcluster reassign --from-broker 2 --throttle 10M
     kcluster reassign --status
     """
-    modes = [bool(to), bool(from_broker), balance, file is not None, cancel, status]
-    is_plan = any(modes[:4]) or replicas is not None
-    _check(modes, throttle, wait, is_plan=is_plan, is_factor_only=replicas is not None)
-    with working(cluster) as work:
-        if is_plan:
-            image = work.image()
-            bytes_of = sizes(work)
-            plan = _plan(image, bytes_of, names or [], to, from_broker, replicas, file, cluster)
-            carry_out(work, plan, bytes_of, throttle, output_format, is_dry=dry_run)
-            if dry_run:
-                return
-        elif cancel:
-            _cancel(work, names or [], output_format, cluster)
-            plan = []
-        elif throttle is not None:
-            _throttle(work, throttle)
-            plan = []
-        else:
-            plan = []
-        if wait:
-            follow(work, plan, milliseconds(timeout), cluster)
-        elif status:
-            _status(work, output_format)
-        elif throttle is not None and work.is_throttled():
-            output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
-
-
-def _check(
-    modes: Sequence[bool],
-    throttle: str | None,
-    wait: bool,
-    *,
-    is_plan: bool,
-    is_factor_only: bool,
-) -> None:
-    if sum(modes) > 1 and not (modes[0] and modes[1] and sum(modes) == 2):
+    modes = [bool(to or from_broker), balance, file is not None, cancel, status]
+    is_plan = any(modes[:3]) or replicas is not None
+    if sum(modes) > 1:
         raise UsageError(
             "these options of reassign cannot be used together",
             "use only one of --to/--from-broker, --balance, -f, --cancel and --status",
             "kcluster reassign --help",
             2,
         )
-    if not any(modes) and throttle is None and not wait and not is_factor_only:
+    if not (is_plan or cancel or status or wait) and throttle is None:
         raise UsageError(
             "reassign needs to know where the replicas shall go",
             "none of --to, --from-broker, --replicas, --balance and -f is given",
             "kcluster reassign --balance --dry-run",
             2,
         )
-    if throttle is not None:
-        _rate(throttle)
+    rate = throttle_rate(throttle)
+    with working(cluster) as work:
+        plan: list[Move] = []
+        if is_plan:
+            image = work.image()
+            bytes_of = sizes(work)
+            plan = _plan(image, bytes_of, names or [], to, from_broker, replicas, file, cluster)
+            carry_out(work, plan, bytes_of, rate, output_format, is_dry=dry_run)
+            if dry_run:
+                return
+        elif cancel:
+            _cancel(work, names or [], output_format, cluster)
+        elif rate is not None:
+            _throttle(work, rate)
+        if wait:
+            follow(work, plan, milliseconds(timeout), cluster)
+        elif status:
+            _status(work, output_format)
+        elif throttle is not None and work.is_throttled():
+            output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
 
 
 @contextmanager
@@ -173,8 +158,8 @@ def _plan(
     if to or away or replicas is not None:
         targets = _checked_brokers(image, broker_ids(to), cluster) if to else running
         leaving = _checked_brokers(image, broker_ids(away), cluster) if away else []
-        if away or not to:
-            partitions = [tp for tp in partitions if not away or set(leaving) & set(current[tp])]
+        if away:
+            partitions = [tp for tp in partitions if set(leaving) & set(current[tp])]
         targets = [id for id in targets if id not in leaving]
         return r.moves(current, r.to_brokers(current, partitions, targets, replicas))
     balanced = r.balance({tp: current[tp] for tp in partitions}, running, bytes_of)
@@ -231,26 +216,28 @@ def _checked_brokers(image: ClusterImage, ids: list[int], cluster: str) -> list[
     """The ids unchanged. Raises UsageError when the cluster has no such broker."""
     for id in ids:
         if id not in image.brokers:
-            brokers = ", ".join(map(str, sorted(image.brokers)))
-            raise UsageError(
-                f"no broker {id} in cluster {cluster}",
-                f"its brokers are {brokers}",
-                f"kcluster status -c {cluster}",
-                EXIT_UNKNOWN,
-            )
+            raise no_broker(id, image.brokers, cluster)
     return ids
+
+
+def no_broker(id: int, known: Iterable[int], cluster: str) -> UsageError:
+    return UsageError(
+        f"no broker {id} in cluster {cluster}",
+        f"its brokers are {', '.join(map(str, sorted(known)))}",
+        f"kcluster status -c {cluster}",
+        EXIT_UNKNOWN,
+    )
 
 
 def carry_out(
     work: Reassigner,
     plan: list[Move],
     bytes_of: dict[TopicPartition, int],
-    throttle: str | None,
+    rate: int | None,
     output_format: Format,
     *,
     is_dry: bool,
 ) -> None:
-    rate = None if throttle is None else _rate(throttle)
     show(plan, bytes_of, rate, output_format, is_dry=is_dry)
     if is_dry or not plan:
         return
@@ -322,8 +309,10 @@ def show(
     )
 
 
-def _rate(text: str) -> int:
+def throttle_rate(text: str | None) -> int | None:
     """The value of --throttle in bytes per second; 0 for "none", which removes the throttle."""
+    if text is None:
+        return None
     if text == "none":
         return 0
     return size(text, "--throttle", "kcluster reassign --balance --throttle 10M")
@@ -332,11 +321,10 @@ def _rate(text: str) -> int:
 # --- ongoing reassignments ----------------------------------------------------------------
 
 
-def _throttle(work: Reassigner, text: str) -> None:
+def _throttle(work: Reassigner, rate: int) -> None:
     """Set or remove the throttle of the ongoing reassignments."""
     from kcluster.reassignment.plan import Move
 
-    rate = _rate(text)
     if not rate:
         was_set = work.unthrottle()
         output.tick("the throttle is removed" if was_set else "no throttle was set")

@@ -23,7 +23,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import argument, option
-from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
+from kcluster.errors import ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
 
 if TYPE_CHECKING:
@@ -71,17 +71,10 @@ def remove_broker(
     with reassign.working(cluster) as work, connect(cluster) as control:
         states = {state.id: state for state in control.states()}
         if broker not in states and broker not in work.image().brokers:
-            valid = ", ".join(str(other) for other in sorted(states) if other >= 0)
-            raise UsageError(
-                f"no broker {broker} in cluster {cluster}",
-                f"its brokers are {valid}",
-                f"kcluster status -c {cluster}",
-                EXIT_UNKNOWN,
-            )
+            raise reassign.no_broker(broker, (id for id in states if id >= 0), cluster)
         plan = _plan(work.image(), broker, cluster)
-        reassign.carry_out(
-            work, plan, reassign.sizes(work), throttle, output_format, is_dry=dry_run
-        )
+        rate = reassign.throttle_rate(throttle)
+        reassign.carry_out(work, plan, reassign.sizes(work), rate, output_format, is_dry=dry_run)
         if dry_run:
             return
         reassign.follow(

@@ -85,7 +85,6 @@ def _create(
 ) -> CreatedTopic:
     with refusing(f"topic {name} was not created", f"kcluster topic ls{at}"):
         return admin.create_topic(name, partitions, replicas, configs)
-    raise AssertionError("refused")
 
 
 @app.command()
@@ -217,7 +216,6 @@ def _without_effect(config: Config) -> str:
 def _configs(admin: Admin, name: str, at: str) -> list[Config]:
     with refusing(f"cannot describe topic {name}", f"kcluster topic ls{at}", admin, name):
         return admin.configs(name)
-    raise AssertionError("refused")
 
 
 @app.command()
