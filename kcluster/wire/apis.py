@@ -2,8 +2,8 @@
 
 To support an API, add its row here, its messages in `wire/messages/`, and a file with its function
 `handle` in `core/broker/apis/`. Both modules are found by the name of the API, and imported when
-its first request arrives, so that brokers start faster. Tests compare each row with them.
-`api_gaps` has the APIs that are not supported.
+its first request arrives, so that brokers start faster. The messages take their key and their
+versions from the row (`ApiMessage`). `api_gaps` has the APIs that are not supported.
 
 Source: Apache Kafka 4.3.1's message definitions; KAFKA-18659 for Produce.
 """
@@ -185,6 +185,22 @@ APIS: Final[dict[int, Api]] = {
 }
 # fmt: on
 """The supported APIs, by key."""
+
+_BY_NAME: Final = {api.name: api for api in APIS.values()}
+
+
+class ApiMessage(Message, gc=False):
+    """The base class of requests and responses.
+
+    A class is named after its API, such as `FetchRequest` or `FetchResponse`, and takes `KEY`,
+    `VERSIONS` and `FLEXIBLE` from that row of `APIS`. It declares `VERSIONS` itself if it has
+    versions that brokers do not support."""
+
+    def __init_subclass__(cls) -> None:
+        api = _BY_NAME[cls.__name__.removesuffix("Request").removesuffix("Response")]
+        cls.KEY = api.key
+        cls.VERSIONS = vars(cls).get("VERSIONS", str(api.versions))
+        cls.FLEXIBLE = str(VersionRange(api.flexible_from, HIGHEST))
 
 
 def api_of(message: Any) -> Api:

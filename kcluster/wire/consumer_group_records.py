@@ -24,15 +24,11 @@ from kcluster.wire.types import ZERO_UUID, Bytes, Int8, Int32, Int64, String, Uu
 
 class ConsumerGroupMetadataKey(Message):
     KEY: ClassVar[int] = 3
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
 
 
 class ConsumerGroupMetadataValue(Message):
-    KEY: ClassVar[int] = 3
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     epoch: Annotated[Int32, versions("0+")] = 0
@@ -41,8 +37,6 @@ class ConsumerGroupMetadataValue(Message):
 
 class ConsumerGroupPartitionMetadataKey(Message):
     KEY: ClassVar[int] = 4
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
 
@@ -60,8 +54,6 @@ class TopicMetadata(Struct):
 
 
 class ConsumerGroupPartitionMetadataValue(Message):
-    KEY: ClassVar[int] = 4
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     topics: Annotated[list[TopicMetadata], versions("0+")] = []
@@ -69,8 +61,6 @@ class ConsumerGroupPartitionMetadataValue(Message):
 
 class ConsumerGroupMemberMetadataKey(Message):
     KEY: ClassVar[int] = 5
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
     member_id: Annotated[String, versions("0")] = ""
@@ -87,8 +77,6 @@ class ClassicMemberMetadata(Struct):
 
 
 class ConsumerGroupMemberMetadataValue(Message):
-    KEY: ClassVar[int] = 5
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     instance_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
@@ -107,15 +95,11 @@ class ConsumerGroupMemberMetadataValue(Message):
 
 class ConsumerGroupTargetAssignmentMetadataKey(Message):
     KEY: ClassVar[int] = 6
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
 
 
 class ConsumerGroupTargetAssignmentMetadataValue(Message):
-    KEY: ClassVar[int] = 6
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     assignment_epoch: Annotated[Int32, versions("0+")] = 0
@@ -125,8 +109,6 @@ class ConsumerGroupTargetAssignmentMetadataValue(Message):
 
 class ConsumerGroupTargetAssignmentMemberKey(Message):
     KEY: ClassVar[int] = 7
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
     member_id: Annotated[String, versions("0")] = ""
@@ -138,8 +120,6 @@ class TopicPartition(Struct):
 
 
 class ConsumerGroupTargetAssignmentMemberValue(Message):
-    KEY: ClassVar[int] = 7
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     topic_partitions: Annotated[list[TopicPartition], versions("0+")] = []
@@ -147,8 +127,6 @@ class ConsumerGroupTargetAssignmentMemberValue(Message):
 
 class ConsumerGroupCurrentMemberAssignmentKey(Message):
     KEY: ClassVar[int] = 8
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
     member_id: Annotated[String, versions("0")] = ""
@@ -164,8 +142,6 @@ class TopicPartitions(Struct):
 
 
 class ConsumerGroupCurrentMemberAssignmentValue(Message):
-    KEY: ClassVar[int] = 8
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     member_epoch: Annotated[Int32, versions("0+")] = 0
@@ -177,16 +153,12 @@ class ConsumerGroupCurrentMemberAssignmentValue(Message):
 
 class ConsumerGroupRegularExpressionKey(Message):
     KEY: ClassVar[int] = 16
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group_id: Annotated[String, versions("0")] = ""
     regular_expression: Annotated[String, versions("0")] = ""
 
 
 class ConsumerGroupRegularExpressionValue(Message):
-    KEY: ClassVar[int] = 16
-    VERSIONS: ClassVar[str] = "0"
     FLEXIBLE: ClassVar[str] = "0+"
 
     topics: Annotated[list[String], versions("0+")] = []

@@ -33,7 +33,6 @@ _PREFIX: Final = struct.Struct(">h")
 
 class ConsumerProtocolSubscription(Message):
     VERSIONS: ClassVar[str] = "0-3"
-    FLEXIBLE: ClassVar[str] = "none"
 
     class TopicPartition(Struct):
         topic: Annotated[String, versions("1+")] = ""
@@ -51,7 +50,6 @@ class ConsumerProtocolSubscription(Message):
 
 class ConsumerProtocolAssignment(Message):
     VERSIONS: ClassVar[str] = "0-3"
-    FLEXIBLE: ClassVar[str] = "none"
 
     class TopicPartition(Struct):
         topic: Annotated[String, versions("0+")] = ""

@@ -30,8 +30,6 @@ EXPIRING_VERSION: Final = 1
 
 class OffsetCommitKey(Message):
     KEY: ClassVar[int] = 1
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group: Annotated[String, versions("0")] = ""
     topic: Annotated[String, versions("0")] = ""
@@ -39,7 +37,6 @@ class OffsetCommitKey(Message):
 
 
 class OffsetCommitValue(Message):
-    KEY: ClassVar[int] = 1
     VERSIONS: ClassVar[str] = "0-4"
     FLEXIBLE: ClassVar[str] = "4+"
 
@@ -54,8 +51,6 @@ class OffsetCommitValue(Message):
 
 class GroupMetadataKey(Message):
     KEY: ClassVar[int] = 2
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     group: Annotated[String, versions("0")] = ""
 
@@ -73,7 +68,6 @@ class MemberMetadata(Struct):
 
 
 class GroupMetadataValue(Message):
-    KEY: ClassVar[int] = 2
     VERSIONS: ClassVar[str] = "0-4"
     FLEXIBLE: ClassVar[str] = "4+"
 

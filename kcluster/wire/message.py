@@ -1,6 +1,6 @@
 """Encodes and decodes the messages of Kafka's protocol.
 
-    class ProduceRequest(Message):        messages/<api>.py declares the fields and their versions
+    class ProduceRequest(ApiMessage):     messages/<api>.py declares the fields and their versions
         | fields_of                       plan.py reads these declarations
         | build_decoder, build_encoder    generate one function for each class and version, which
         v                                 is made when it is first needed, and then cached

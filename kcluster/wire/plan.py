@@ -30,13 +30,14 @@ class Struct(msgspec.Struct, gc=False):
 
 
 class Message(Struct, gc=False):
-    """The base class of requests and responses."""
+    """The base class of everything that is encoded as a whole, in one of its versions: requests,
+    responses, and the keys and values of the records in internal topics."""
 
     KEY: ClassVar[int]
-    """The API key."""
-    VERSIONS: ClassVar[str]
+    """The API key of a request or a response; for the key of a record, the record type."""
+    VERSIONS: ClassVar[str] = "0"
     """The versions that can be encoded and decoded, in Kafka's notation."""
-    FLEXIBLE: ClassVar[str]
+    FLEXIBLE: ClassVar[str] = "none"
     """The versions with compact lengths and tagged fields (KIP-482)."""
 
 

@@ -26,8 +26,6 @@ VALUE_VERSION: Final = 1
 
 class TransactionLogKey(Message):
     KEY: ClassVar[int] = 0
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
 
     transactional_id: Annotated[String, versions("0")] = ""
 
@@ -38,7 +36,6 @@ class PartitionsSchema(Struct):
 
 
 class TransactionLogValue(Message):
-    KEY: ClassVar[int] = 0
     VERSIONS: ClassVar[str] = "0-1"
     FLEXIBLE: ClassVar[str] = "1+"
 

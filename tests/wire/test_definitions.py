@@ -136,7 +136,8 @@ def test_a_group_record_agrees_with_kafkas_definition(cls: type[Message]) -> Non
     facts = definition(cls.__name__, GROUP_JAR)
     assert valid_versions(cls) == version_range(facts["validVersions"])
     assert flexible_versions(cls) == version_range(facts["flexibleVersions"])
-    assert facts["apiKey"] == cls.KEY
+    if cls.__name__.endswith("Key"):
+        assert facts["apiKey"] == cls.KEY
     common = {struct["name"]: struct["fields"] for struct in facts.get("commonStructs", [])}
     compare(cls, facts["fields"], common)
 
@@ -194,21 +195,6 @@ def test_every_api_of_kafka_is_supported_or_listed_as_a_gap() -> None:
         assert gap.name == facts["name"].removesuffix("Request")
         assert gap.versions == version_range(facts["validVersions"]), gap.name
         assert gap.reason
-
-
-def test_the_table_of_apis_agrees_with_the_message_classes() -> None:
-    for api in APIS.values():
-        assert api.versions.low == valid_versions(api.request).low, api.name
-        assert api.versions.high <= valid_versions(api.request).high, api.name
-        for version in range(api.versions.low, api.versions.high + 1):
-            assert api.is_flexible(version) == (version in flexible_versions(api.request))
-
-
-def test_request_and_response_have_the_same_versions() -> None:
-    for api in APIS.values():
-        assert valid_versions(api.request) == valid_versions(api.response)
-        assert flexible_versions(api.request) == flexible_versions(api.response)
-        assert api.request.KEY == api.response.KEY == api.key
 
 
 def test_only_produce_is_advertised_with_unsupported_versions() -> None:

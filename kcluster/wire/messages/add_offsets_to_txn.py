@@ -10,27 +10,19 @@ Sources: KIP-98, KIP-588, KIP-890.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
-class AddOffsetsToTxnRequest(Message):
-    KEY: ClassVar[int] = 25
-    VERSIONS: ClassVar[str] = "0-4"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class AddOffsetsToTxnRequest(ApiMessage):
     transactional_id: Annotated[String, versions("0+")] = ""
     producer_id: Annotated[Int64, versions("0+")] = 0
     producer_epoch: Annotated[Int16, versions("0+")] = 0
     group_id: Annotated[String, versions("0+")] = ""
 
 
-class AddOffsetsToTxnResponse(Message):
-    KEY: ClassVar[int] = 25
-    VERSIONS: ClassVar[str] = "0-4"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class AddOffsetsToTxnResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0

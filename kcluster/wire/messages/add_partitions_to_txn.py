@@ -12,9 +12,10 @@ Sources: KIP-98, KIP-588, KIP-890.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
 
 
@@ -31,11 +32,7 @@ class AddPartitionsToTxnTransaction(Struct):
     topics: Annotated[list[AddPartitionsToTxnTopic], versions("4+")] = []
 
 
-class AddPartitionsToTxnRequest(Message):
-    KEY: ClassVar[int] = 24
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class AddPartitionsToTxnRequest(ApiMessage):
     transactions: Annotated[list[AddPartitionsToTxnTransaction], versions("4+")] = []
     v3_and_below_transactional_id: Annotated[String, versions("0-3")] = ""
     v3_and_below_producer_id: Annotated[Int64, versions("0-3")] = 0
@@ -58,11 +55,7 @@ class AddPartitionsToTxnResult(Struct):
     topic_results: Annotated[list[AddPartitionsToTxnTopicResult], versions("4+")] = []
 
 
-class AddPartitionsToTxnResponse(Message):
-    KEY: ClassVar[int] = 24
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class AddPartitionsToTxnResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("4+")] = 0
     results_by_transaction: Annotated[list[AddPartitionsToTxnResult], versions("4+")] = []

@@ -7,13 +7,14 @@ Source: KIP-546.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.messages.alter_client_quotas_request import (
     AlterClientQuotasRequest,
     EntityData,
 )
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 __all__ = ["AlterClientQuotasRequest", "AlterClientQuotasResponse", "EntityData", "EntryData"]
@@ -25,10 +26,6 @@ class EntryData(Struct):
     entity: Annotated[list[EntityData], versions("0+")] = []
 
 
-class AlterClientQuotasResponse(Message):
-    KEY: ClassVar[int] = 49
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class AlterClientQuotasResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     entries: Annotated[list[EntryData], versions("0+")] = []

@@ -3,9 +3,10 @@ have the same names as those of the response."""
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Float64, String, versions
 
 
@@ -26,10 +27,6 @@ class EntryData(Struct):
     ops: Annotated[list[OpData], versions("0+")] = []
 
 
-class AlterClientQuotasRequest(Message):
-    KEY: ClassVar[int] = 49
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class AlterClientQuotasRequest(ApiMessage):
     entries: Annotated[list[EntryData], versions("0+")] = []
     validate_only: Annotated[Bool, versions("0+")] = False

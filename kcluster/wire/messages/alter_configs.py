@@ -8,9 +8,10 @@ Sources: KIP-133, KIP-339.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int8, Int16, Int32, String, versions
 
 
@@ -25,11 +26,7 @@ class AlterConfigsResource(Struct):
     configs: Annotated[list[AlterableConfig], versions("0+")] = []
 
 
-class AlterConfigsRequest(Message):
-    KEY: ClassVar[int] = 33
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class AlterConfigsRequest(ApiMessage):
     resources: Annotated[list[AlterConfigsResource], versions("0+")] = []
     validate_only: Annotated[Bool, versions("0+")] = False
 
@@ -41,10 +38,6 @@ class AlterConfigsResourceResponse(Struct):
     resource_name: Annotated[String, versions("0+")] = ""
 
 
-class AlterConfigsResponse(Message):
-    KEY: ClassVar[int] = 33
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class AlterConfigsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     responses: Annotated[list[AlterConfigsResourceResponse], versions("0+")] = []

@@ -9,9 +9,10 @@ Sources: KIP-455, KIP-860.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int16, Int32, String, versions
 
 
@@ -26,11 +27,7 @@ class ReassignableTopic(Struct):
     partitions: Annotated[list[ReassignablePartition], versions("0+")] = []
 
 
-class AlterPartitionReassignmentsRequest(Message):
-    KEY: ClassVar[int] = 45
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class AlterPartitionReassignmentsRequest(ApiMessage):
     timeout_ms: Annotated[Int32, versions("0+")] = 60000
     allow_replication_factor_change: Annotated[Bool, versions("1+")] = True
     topics: Annotated[list[ReassignableTopic], versions("0+")] = []
@@ -47,11 +44,7 @@ class ReassignableTopicResponse(Struct):
     partitions: Annotated[list[ReassignablePartitionResponse], versions("0+")] = []
 
 
-class AlterPartitionReassignmentsResponse(Message):
-    KEY: ClassVar[int] = 45
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class AlterPartitionReassignmentsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     allow_replication_factor_change: Annotated[Bool, versions("1+")] = True
     error_code: Annotated[Int16, versions("0+")] = 0

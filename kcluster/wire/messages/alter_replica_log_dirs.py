@@ -7,9 +7,10 @@ Source: KIP-113.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 
@@ -23,11 +24,7 @@ class AlterReplicaLogDir(Struct):
     topics: Annotated[list[AlterReplicaLogDirTopic], versions("0+")] = []
 
 
-class AlterReplicaLogDirsRequest(Message):
-    KEY: ClassVar[int] = 34
-    VERSIONS: ClassVar[str] = "1-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class AlterReplicaLogDirsRequest(ApiMessage):
     dirs: Annotated[list[AlterReplicaLogDir], versions("0+")] = []
 
 
@@ -41,10 +38,6 @@ class AlterReplicaLogDirTopicResult(Struct):
     partitions: Annotated[list[AlterReplicaLogDirPartitionResult], versions("0+")] = []
 
 
-class AlterReplicaLogDirsResponse(Message):
-    KEY: ClassVar[int] = 34
-    VERSIONS: ClassVar[str] = "1-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class AlterReplicaLogDirsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     results: Annotated[list[AlterReplicaLogDirTopicResult], versions("0+")] = []

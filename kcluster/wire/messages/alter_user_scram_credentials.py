@@ -9,9 +9,10 @@ Source: KIP-554.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bytes, Int8, Int16, Int32, String, versions
 
 
@@ -28,11 +29,7 @@ class ScramCredentialUpsertion(Struct):
     salted_password: Annotated[Bytes, versions("0+")] = b""
 
 
-class AlterUserScramCredentialsRequest(Message):
-    KEY: ClassVar[int] = 51
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class AlterUserScramCredentialsRequest(ApiMessage):
     deletions: Annotated[list[ScramCredentialDeletion], versions("0+")] = []
     upsertions: Annotated[list[ScramCredentialUpsertion], versions("0+")] = []
 
@@ -43,10 +40,6 @@ class AlterUserScramCredentialsResult(Struct):
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""
 
 
-class AlterUserScramCredentialsResponse(Message):
-    KEY: ClassVar[int] = 51
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class AlterUserScramCredentialsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     results: Annotated[list[AlterUserScramCredentialsResult], versions("0+")] = []

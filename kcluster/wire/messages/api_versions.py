@@ -14,17 +14,14 @@ Sources: KIP-35, KIP-511, KIP-584, KIP-1022.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
 
 
-class ApiVersionsRequest(Message):
-    KEY: ClassVar[int] = 18
-    VERSIONS: ClassVar[str] = "0-4"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class ApiVersionsRequest(ApiMessage):
     client_software_name: Annotated[String, versions("3+")] = ""
     client_software_version: Annotated[String, versions("3+")] = ""
 
@@ -47,11 +44,7 @@ class FinalizedFeatureKey(Struct):
     min_version_level: Annotated[Int16, versions("3+")] = 0
 
 
-class ApiVersionsResponse(Message):
-    KEY: ClassVar[int] = 18
-    VERSIONS: ClassVar[str] = "0-4"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class ApiVersionsResponse(ApiMessage):
     error_code: Annotated[Int16, versions("0+")] = 0
     api_keys: Annotated[list[ApiVersion], versions("0+")] = []
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0

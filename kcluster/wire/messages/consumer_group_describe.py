@@ -9,19 +9,16 @@ Sources: KIP-848, KIP-1099.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 import msgspec
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Bool, Int8, Int16, Int32, String, Uuid, versions
 
 
-class ConsumerGroupDescribeRequest(Message):
-    KEY: ClassVar[int] = 69
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupDescribeRequest(ApiMessage):
     group_ids: Annotated[list[String], versions("0+")] = []
     include_authorized_operations: Annotated[Bool, versions("0+")] = False
 
@@ -65,10 +62,6 @@ class DescribedGroup(Struct):
     authorized_operations: Annotated[Int32, versions("0+")] = -2147483648
 
 
-class ConsumerGroupDescribeResponse(Message):
-    KEY: ClassVar[int] = 69
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupDescribeResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     groups: Annotated[list[DescribedGroup], versions("0+")] = []

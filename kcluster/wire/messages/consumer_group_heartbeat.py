@@ -11,9 +11,10 @@ Sources: KIP-848, KIP-1082.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Int16, Int32, String, Uuid, versions
 
 
@@ -26,11 +27,7 @@ class Assignment(Struct):
     topic_partitions: Annotated[list[TopicPartitions], versions("0+")] = []
 
 
-class ConsumerGroupHeartbeatRequest(Message):
-    KEY: ClassVar[int] = 68
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupHeartbeatRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     member_id: Annotated[String, versions("0+")] = ""
     member_epoch: Annotated[Int32, versions("0+")] = 0
@@ -45,11 +42,7 @@ class ConsumerGroupHeartbeatRequest(Message):
     """The partitions that the member owns."""
 
 
-class ConsumerGroupHeartbeatResponse(Message):
-    KEY: ClassVar[int] = 68
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupHeartbeatResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = None

@@ -10,9 +10,10 @@ Sources: KIP-140, KIP-290.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, String, versions
 
 
@@ -26,11 +27,7 @@ class AclCreation(Struct):
     permission_type: Annotated[Int8, versions("0+")] = 0
 
 
-class CreateAclsRequest(Message):
-    KEY: ClassVar[int] = 30
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class CreateAclsRequest(ApiMessage):
     creations: Annotated[list[AclCreation], versions("0+")] = []
 
 
@@ -39,10 +36,6 @@ class AclCreationResult(Struct):
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""
 
 
-class CreateAclsResponse(Message):
-    KEY: ClassVar[int] = 30
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class CreateAclsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     results: Annotated[list[AclCreationResult], versions("0+")] = []

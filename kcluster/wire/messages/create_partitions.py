@@ -9,9 +9,10 @@ Sources: KIP-195, KIP-599.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int16, Int32, String, versions
 
 
@@ -29,11 +30,7 @@ class CreatePartitionsTopic(Struct):
     """The brokers of each new partition; null to let the controller choose them."""
 
 
-class CreatePartitionsRequest(Message):
-    KEY: ClassVar[int] = 37
-    VERSIONS: ClassVar[str] = "0-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class CreatePartitionsRequest(ApiMessage):
     topics: Annotated[list[CreatePartitionsTopic], versions("0+")] = []
     timeout_ms: Annotated[Int32, versions("0+")] = 0
     validate_only: Annotated[Bool, versions("0+")] = False
@@ -45,10 +42,6 @@ class CreatePartitionsTopicResult(Struct):
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = None
 
 
-class CreatePartitionsResponse(Message):
-    KEY: ClassVar[int] = 37
-    VERSIONS: ClassVar[str] = "0-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class CreatePartitionsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     results: Annotated[list[CreatePartitionsTopicResult], versions("0+")] = []

@@ -13,9 +13,10 @@ Sources: KIP-4, KIP-464, KIP-525, KIP-516.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Bool, Int8, Int16, Int32, String, Uuid, versions
 
 
@@ -37,11 +38,7 @@ class CreatableTopic(Struct):
     configs: Annotated[list[CreatableTopicConfig], versions("0+")] = []
 
 
-class CreateTopicsRequest(Message):
-    KEY: ClassVar[int] = 19
-    VERSIONS: ClassVar[str] = "2-7"
-    FLEXIBLE: ClassVar[str] = "5+"
-
+class CreateTopicsRequest(ApiMessage):
     topics: Annotated[list[CreatableTopic], versions("0+")] = []
     timeout_ms: Annotated[Int32, versions("0+")] = 60000
     validate_only: Annotated[Bool, versions("1+")] = False
@@ -67,10 +64,6 @@ class CreatableTopicResult(Struct):
     """null if the topic was not created."""
 
 
-class CreateTopicsResponse(Message):
-    KEY: ClassVar[int] = 19
-    VERSIONS: ClassVar[str] = "2-7"
-    FLEXIBLE: ClassVar[str] = "5+"
-
+class CreateTopicsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("2+")] = 0
     topics: Annotated[list[CreatableTopicResult], versions("0+")] = []

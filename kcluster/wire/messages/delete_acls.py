@@ -10,9 +10,10 @@ Sources: KIP-140, KIP-290.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, String, versions
 
 
@@ -26,11 +27,7 @@ class DeleteAclsFilter(Struct):
     permission_type: Annotated[Int8, versions("0+")] = 0
 
 
-class DeleteAclsRequest(Message):
-    KEY: ClassVar[int] = 31
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DeleteAclsRequest(ApiMessage):
     filters: Annotated[list[DeleteAclsFilter], versions("0+")] = []
 
 
@@ -52,10 +49,6 @@ class DeleteAclsFilterResult(Struct):
     matching_acls: Annotated[list[DeleteAclsMatchingAcl], versions("0+")] = []
 
 
-class DeleteAclsResponse(Message):
-    KEY: ClassVar[int] = 31
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DeleteAclsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     filter_results: Annotated[list[DeleteAclsFilterResult], versions("0+")] = []

@@ -7,17 +7,14 @@ Source: KIP-229.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 
-class DeleteGroupsRequest(Message):
-    KEY: ClassVar[int] = 42
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DeleteGroupsRequest(ApiMessage):
     groups_names: Annotated[list[String], versions("0+")] = []
 
 
@@ -26,10 +23,6 @@ class DeletableGroupResult(Struct):
     error_code: Annotated[Int16, versions("0+")] = 0
 
 
-class DeleteGroupsResponse(Message):
-    KEY: ClassVar[int] = 42
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DeleteGroupsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     results: Annotated[list[DeletableGroupResult], versions("0+")] = []

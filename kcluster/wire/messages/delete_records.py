@@ -10,9 +10,10 @@ Source: KIP-107.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
@@ -26,11 +27,7 @@ class DeleteRecordsTopic(Struct):
     partitions: Annotated[list[DeleteRecordsPartition], versions("0+")] = []
 
 
-class DeleteRecordsRequest(Message):
-    KEY: ClassVar[int] = 21
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DeleteRecordsRequest(ApiMessage):
     topics: Annotated[list[DeleteRecordsTopic], versions("0+")] = []
     timeout_ms: Annotated[Int32, versions("0+")] = 0
 
@@ -46,10 +43,6 @@ class DeleteRecordsTopicResult(Struct):
     partitions: Annotated[list[DeleteRecordsPartitionResult], versions("0+")] = []
 
 
-class DeleteRecordsResponse(Message):
-    KEY: ClassVar[int] = 21
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DeleteRecordsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     topics: Annotated[list[DeleteRecordsTopicResult], versions("0+")] = []

@@ -10,9 +10,10 @@ Sources: KIP-4, KIP-516.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Int16, Int32, String, Uuid, versions
 
 
@@ -21,11 +22,7 @@ class DeleteTopicState(Struct):
     topic_id: Annotated[Uuid, versions("6+")] = ZERO_UUID
 
 
-class DeleteTopicsRequest(Message):
-    KEY: ClassVar[int] = 20
-    VERSIONS: ClassVar[str] = "1-6"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class DeleteTopicsRequest(ApiMessage):
     topics: Annotated[list[DeleteTopicState], versions("6+")] = []
     topic_names: Annotated[list[String], versions("0-5")] = []
     timeout_ms: Annotated[Int32, versions("0+")] = 0
@@ -38,10 +35,6 @@ class DeletableTopicResult(Struct):
     error_message: Annotated[String | None, versions("5+", nullable="5+")] = None
 
 
-class DeleteTopicsResponse(Message):
-    KEY: ClassVar[int] = 20
-    VERSIONS: ClassVar[str] = "1-6"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class DeleteTopicsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     responses: Annotated[list[DeletableTopicResult], versions("0+")] = []

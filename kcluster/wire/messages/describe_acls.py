@@ -10,17 +10,14 @@ Sources: KIP-140, KIP-290.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, String, versions
 
 
-class DescribeAclsRequest(Message):
-    KEY: ClassVar[int] = 29
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DescribeAclsRequest(ApiMessage):
     resource_type_filter: Annotated[Int8, versions("0+")] = 0
     resource_name_filter: Annotated[String | None, versions("0+", nullable="0+")] = ""
     pattern_type_filter: Annotated[Int8, versions("1+")] = 3
@@ -44,11 +41,7 @@ class DescribeAclsResource(Struct):
     acls: Annotated[list[AclDescription], versions("0+")] = []
 
 
-class DescribeAclsResponse(Message):
-    KEY: ClassVar[int] = 29
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DescribeAclsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""

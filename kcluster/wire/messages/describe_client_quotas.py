@@ -8,9 +8,10 @@ Source: KIP-546.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Float64, Int8, Int16, Int32, String, versions
 
 
@@ -21,11 +22,7 @@ class ComponentData(Struct):
     match: Annotated[String | None, versions("0+", nullable="0+")] = ""
 
 
-class DescribeClientQuotasRequest(Message):
-    KEY: ClassVar[int] = 48
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class DescribeClientQuotasRequest(ApiMessage):
     components: Annotated[list[ComponentData], versions("0+")] = []
     strict: Annotated[Bool, versions("0+")] = False
     """Whether to leave out entities that have other parts than those in `components`."""
@@ -46,11 +43,7 @@ class EntryData(Struct):
     values: Annotated[list[ValueData], versions("0+")] = []
 
 
-class DescribeClientQuotasResponse(Message):
-    KEY: ClassVar[int] = 48
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class DescribeClientQuotasResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""

@@ -10,17 +10,14 @@ Sources: KIP-700, KIP-919, KIP-1073.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int8, Int16, Int32, String, versions
 
 
-class DescribeClusterRequest(Message):
-    KEY: ClassVar[int] = 60
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeClusterRequest(ApiMessage):
     include_cluster_authorized_operations: Annotated[Bool, versions("0+")] = False
     endpoint_type: Annotated[Int8, versions("1+")] = 1
     include_fenced_brokers: Annotated[Bool, versions("2+")] = False
@@ -34,11 +31,7 @@ class DescribeClusterBroker(Struct):
     is_fenced: Annotated[Bool, versions("2+")] = False
 
 
-class DescribeClusterResponse(Message):
-    KEY: ClassVar[int] = 60
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeClusterResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = None

@@ -12,9 +12,10 @@ Sources: KIP-133, KIP-226, KIP-569.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int8, Int16, Int32, String, versions
 
 
@@ -25,11 +26,7 @@ class DescribeConfigsResource(Struct):
     """null for all."""
 
 
-class DescribeConfigsRequest(Message):
-    KEY: ClassVar[int] = 32
-    VERSIONS: ClassVar[str] = "1-4"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class DescribeConfigsRequest(ApiMessage):
     resources: Annotated[list[DescribeConfigsResource], versions("0+")] = []
     include_synonyms: Annotated[Bool, versions("1+")] = False
     include_documentation: Annotated[Bool, versions("3+")] = False
@@ -61,10 +58,6 @@ class DescribeConfigsResult(Struct):
     configs: Annotated[list[DescribeConfigsResourceResult], versions("0+")] = []
 
 
-class DescribeConfigsResponse(Message):
-    KEY: ClassVar[int] = 32
-    VERSIONS: ClassVar[str] = "1-4"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class DescribeConfigsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     results: Annotated[list[DescribeConfigsResult], versions("0+")] = []

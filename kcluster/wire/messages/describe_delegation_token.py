@@ -9,9 +9,10 @@ Source: KIP-48.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bytes, Int16, Int32, Int64, String, versions
 
 
@@ -20,11 +21,7 @@ class DescribeDelegationTokenOwner(Struct):
     principal_name: Annotated[String, versions("0+")] = ""
 
 
-class DescribeDelegationTokenRequest(Message):
-    KEY: ClassVar[int] = 41
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DescribeDelegationTokenRequest(ApiMessage):
     owners: Annotated[list[DescribeDelegationTokenOwner] | None, versions("0+", nullable="0+")] = []
     """null for all."""
 
@@ -47,11 +44,7 @@ class DescribedDelegationToken(Struct):
     renewers: Annotated[list[DescribedDelegationTokenRenewer], versions("0+")] = []
 
 
-class DescribeDelegationTokenResponse(Message):
-    KEY: ClassVar[int] = 41
-    VERSIONS: ClassVar[str] = "1-3"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DescribeDelegationTokenResponse(ApiMessage):
     error_code: Annotated[Int16, versions("0+")] = 0
     tokens: Annotated[list[DescribedDelegationToken], versions("0+")] = []
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0

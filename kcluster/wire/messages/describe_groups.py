@@ -11,17 +11,14 @@ Sources: KIP-345, KIP-430, KIP-1043.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Bytes, Int16, Int32, String, versions
 
 
-class DescribeGroupsRequest(Message):
-    KEY: ClassVar[int] = 15
-    VERSIONS: ClassVar[str] = "0-6"
-    FLEXIBLE: ClassVar[str] = "5+"
-
+class DescribeGroupsRequest(ApiMessage):
     groups: Annotated[list[String], versions("0+")] = []
     include_authorized_operations: Annotated[Bool, versions("3+")] = False
 
@@ -46,10 +43,6 @@ class DescribedGroup(Struct):
     authorized_operations: Annotated[Int32, versions("3+")] = -2147483648
 
 
-class DescribeGroupsResponse(Message):
-    KEY: ClassVar[int] = 15
-    VERSIONS: ClassVar[str] = "0-6"
-    FLEXIBLE: ClassVar[str] = "5+"
-
+class DescribeGroupsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     groups: Annotated[list[DescribedGroup], versions("0+")] = []

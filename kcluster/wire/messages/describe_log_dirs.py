@@ -11,9 +11,10 @@ Sources: KIP-113, KIP-827.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
 
 
@@ -22,11 +23,7 @@ class DescribableLogDirTopic(Struct):
     partitions: Annotated[list[Int32], versions("0+")] = []
 
 
-class DescribeLogDirsRequest(Message):
-    KEY: ClassVar[int] = 35
-    VERSIONS: ClassVar[str] = "1-5"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DescribeLogDirsRequest(ApiMessage):
     topics: Annotated[list[DescribableLogDirTopic] | None, versions("0+", nullable="0+")] = []
 
 
@@ -51,11 +48,7 @@ class DescribeLogDirsResult(Struct):
     is_cordoned: Annotated[Bool, versions("5+")] = False
 
 
-class DescribeLogDirsResponse(Message):
-    KEY: ClassVar[int] = 35
-    VERSIONS: ClassVar[str] = "1-5"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class DescribeLogDirsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("3+")] = 0
     results: Annotated[list[DescribeLogDirsResult], versions("0+")] = []

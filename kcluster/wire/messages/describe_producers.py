@@ -7,9 +7,10 @@ Source: KIP-664.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
@@ -18,11 +19,7 @@ class TopicRequest(Struct):
     partition_indexes: Annotated[list[Int32], versions("0+")] = []
 
 
-class DescribeProducersRequest(Message):
-    KEY: ClassVar[int] = 61
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeProducersRequest(ApiMessage):
     topics: Annotated[list[TopicRequest], versions("0+")] = []
 
 
@@ -47,10 +44,6 @@ class TopicResponse(Struct):
     partitions: Annotated[list[PartitionResponse], versions("0+")] = []
 
 
-class DescribeProducersResponse(Message):
-    KEY: ClassVar[int] = 61
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeProducersResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     topics: Annotated[list[TopicResponse], versions("0+")] = []

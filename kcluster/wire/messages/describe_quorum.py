@@ -10,10 +10,11 @@ Sources: KIP-595, KIP-836, KIP-853.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.messages.describe_quorum_request import DescribeQuorumRequest
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Int16, Int32, Int64, String, UInt16, Uuid, versions
 
 __all__ = ["DescribeQuorumRequest", "DescribeQuorumResponse"]
@@ -54,11 +55,7 @@ class Node(Struct):
     listeners: Annotated[list[Listener], versions("2+")] = []
 
 
-class DescribeQuorumResponse(Message):
-    KEY: ClassVar[int] = 55
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeQuorumResponse(ApiMessage):
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("2+", nullable="2+")] = ""
     topics: Annotated[list[TopicData], versions("0+")] = []

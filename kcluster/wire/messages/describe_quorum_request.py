@@ -3,9 +3,10 @@ the same names as those of the response in `describe_quorum`."""
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int32, String, versions
 
 
@@ -18,9 +19,5 @@ class TopicData(Struct):
     partitions: Annotated[list[PartitionData], versions("0+")] = []
 
 
-class DescribeQuorumRequest(Message):
-    KEY: ClassVar[int] = 55
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeQuorumRequest(ApiMessage):
     topics: Annotated[list[TopicData], versions("0+")] = []

@@ -10,9 +10,10 @@ Source: KIP-966.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Bool, Int16, Int32, String, Uuid, versions
 
 
@@ -25,11 +26,7 @@ class Cursor(Struct):
     partition_index: Annotated[Int32, versions("0+")] = 0
 
 
-class DescribeTopicPartitionsRequest(Message):
-    KEY: ClassVar[int] = 75
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeTopicPartitionsRequest(ApiMessage):
     topics: Annotated[list[TopicRequest], versions("0+")] = []
     """Empty for all."""
     response_partition_limit: Annotated[Int32, versions("0+")] = 2000
@@ -57,11 +54,7 @@ class DescribeTopicPartitionsResponseTopic(Struct):
     topic_authorized_operations: Annotated[Int32, versions("0+")] = -2147483648
 
 
-class DescribeTopicPartitionsResponse(Message):
-    KEY: ClassVar[int] = 75
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeTopicPartitionsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     topics: Annotated[list[DescribeTopicPartitionsResponseTopic], versions("0+")] = []
     next_cursor: Annotated[Cursor | None, versions("0+", nullable="0+")] = None

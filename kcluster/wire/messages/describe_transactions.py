@@ -7,17 +7,14 @@ Source: KIP-664.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
-class DescribeTransactionsRequest(Message):
-    KEY: ClassVar[int] = 65
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeTransactionsRequest(ApiMessage):
     transactional_ids: Annotated[list[String], versions("0+")] = []
 
 
@@ -37,10 +34,6 @@ class TransactionState(Struct):
     topics: Annotated[list[TopicData], versions("0+")] = []
 
 
-class DescribeTransactionsResponse(Message):
-    KEY: ClassVar[int] = 65
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeTransactionsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     transaction_states: Annotated[list[TransactionState], versions("0+")] = []

@@ -7,9 +7,10 @@ Source: KIP-554.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, String, versions
 
 
@@ -17,11 +18,7 @@ class UserName(Struct):
     name: Annotated[String, versions("0+")] = ""
 
 
-class DescribeUserScramCredentialsRequest(Message):
-    KEY: ClassVar[int] = 50
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeUserScramCredentialsRequest(ApiMessage):
     users: Annotated[list[UserName] | None, versions("0+", nullable="0+")] = []
     """null or empty for all."""
 
@@ -38,11 +35,7 @@ class DescribeUserScramCredentialsResult(Struct):
     credential_infos: Annotated[list[CredentialInfo], versions("0+")] = []
 
 
-class DescribeUserScramCredentialsResponse(Message):
-    KEY: ClassVar[int] = 50
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class DescribeUserScramCredentialsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""

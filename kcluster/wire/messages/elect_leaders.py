@@ -9,9 +9,10 @@ Sources: KIP-183, KIP-460.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, String, versions
 
 
@@ -20,11 +21,7 @@ class TopicPartitions(Struct):
     partitions: Annotated[list[Int32], versions("0+")] = []
 
 
-class ElectLeadersRequest(Message):
-    KEY: ClassVar[int] = 43
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class ElectLeadersRequest(ApiMessage):
     election_type: Annotated[Int8, versions("1+")] = 0
     topic_partitions: Annotated[list[TopicPartitions] | None, versions("0+", nullable="0+")] = []
     timeout_ms: Annotated[Int32, versions("0+")] = 60000
@@ -41,11 +38,7 @@ class ReplicaElectionResult(Struct):
     partition_result: Annotated[list[PartitionResult], versions("0+")] = []
 
 
-class ElectLeadersResponse(Message):
-    KEY: ClassVar[int] = 43
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class ElectLeadersResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("1+")] = 0
     replica_election_results: Annotated[list[ReplicaElectionResult], versions("0+")] = []

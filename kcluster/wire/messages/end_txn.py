@@ -10,28 +10,20 @@ Sources: KIP-98, KIP-588, KIP-890.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
 
 
-class EndTxnRequest(Message):
-    KEY: ClassVar[int] = 26
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class EndTxnRequest(ApiMessage):
     transactional_id: Annotated[String, versions("0+")] = ""
     producer_id: Annotated[Int64, versions("0+")] = 0
     producer_epoch: Annotated[Int16, versions("0+")] = 0
     committed: Annotated[Bool, versions("0+")] = False
 
 
-class EndTxnResponse(Message):
-    KEY: ClassVar[int] = 26
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class EndTxnResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     producer_id: Annotated[Int64, versions("5+")] = -1

@@ -22,11 +22,12 @@ Sources: KIP-74, KIP-227, KIP-320, KIP-392, KIP-516, KIP-595, KIP-903, KIP-951.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 import msgspec
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import (
     ZERO_UUID,
     Int8,
@@ -69,11 +70,7 @@ class ForgottenTopic(Struct):
     partitions: Annotated[list[Int32], versions("7+")] = []
 
 
-class FetchRequest(Message):
-    KEY: ClassVar[int] = 1
-    VERSIONS: ClassVar[str] = "4-18"
-    FLEXIBLE: ClassVar[str] = "12+"
-
+class FetchRequest(ApiMessage):
     cluster_id: Annotated[String | None, versions("12+", nullable="12+", tag=0, tagged="12+")] = (
         None
     )
@@ -152,11 +149,7 @@ class NodeEndpoint(Struct):
     rack: Annotated[String | None, versions("16+", nullable="16+")] = None
 
 
-class FetchResponse(Message):
-    KEY: ClassVar[int] = 1
-    VERSIONS: ClassVar[str] = "4-18"
-    FLEXIBLE: ClassVar[str] = "12+"
-
+class FetchResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     error_code: Annotated[Int16, versions("7+")] = 0
     session_id: Annotated[Int32, versions("7+")] = 0

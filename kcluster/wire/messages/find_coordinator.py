@@ -12,17 +12,14 @@ Sources: KIP-98, KIP-699.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, String, versions
 
 
-class FindCoordinatorRequest(Message):
-    KEY: ClassVar[int] = 10
-    VERSIONS: ClassVar[str] = "0-6"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class FindCoordinatorRequest(ApiMessage):
     key: Annotated[String, versions("0-3")] = ""
     key_type: Annotated[Int8, versions("1+")] = 0
     coordinator_keys: Annotated[list[String], versions("4+")] = []
@@ -37,11 +34,7 @@ class Coordinator(Struct):
     error_message: Annotated[String | None, versions("4+", nullable="4+")] = ""
 
 
-class FindCoordinatorResponse(Message):
-    KEY: ClassVar[int] = 10
-    VERSIONS: ClassVar[str] = "0-6"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class FindCoordinatorResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     error_code: Annotated[Int16, versions("0-3")] = 0
     error_message: Annotated[String | None, versions("1-3", nullable="1-3")] = ""

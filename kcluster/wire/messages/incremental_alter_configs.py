@@ -7,9 +7,10 @@ Source: KIP-339.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int8, Int16, Int32, String, versions
 
 
@@ -26,11 +27,7 @@ class AlterConfigsResource(Struct):
     configs: Annotated[list[AlterableConfig], versions("0+")] = []
 
 
-class IncrementalAlterConfigsRequest(Message):
-    KEY: ClassVar[int] = 44
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class IncrementalAlterConfigsRequest(ApiMessage):
     resources: Annotated[list[AlterConfigsResource], versions("0+")] = []
     validate_only: Annotated[Bool, versions("0+")] = False
 
@@ -42,10 +39,6 @@ class AlterConfigsResourceResponse(Struct):
     resource_name: Annotated[String, versions("0+")] = ""
 
 
-class IncrementalAlterConfigsResponse(Message):
-    KEY: ClassVar[int] = 44
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class IncrementalAlterConfigsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     responses: Annotated[list[AlterConfigsResourceResponse], versions("0+")] = []

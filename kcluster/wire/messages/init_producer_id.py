@@ -13,14 +13,12 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar
 
-from kcluster.wire.plan import Message
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
 
 
-class InitProducerIdRequest(Message):
-    KEY: ClassVar[int] = 22
+class InitProducerIdRequest(ApiMessage):
     VERSIONS: ClassVar[str] = "0-6"
-    FLEXIBLE: ClassVar[str] = "2+"
 
     transactional_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
     """null for an idempotent producer without transactions."""
@@ -31,10 +29,8 @@ class InitProducerIdRequest(Message):
     keep_prepared_txn: Annotated[Bool, versions("6+")] = False
 
 
-class InitProducerIdResponse(Message):
-    KEY: ClassVar[int] = 22
+class InitProducerIdResponse(ApiMessage):
     VERSIONS: ClassVar[str] = "0-6"
-    FLEXIBLE: ClassVar[str] = "2+"
 
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0

@@ -17,9 +17,10 @@ Sources: KIP-62, KIP-345, KIP-394, KIP-559, KIP-800, KIP-814.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Bytes, Int16, Int32, String, versions
 
 
@@ -28,11 +29,7 @@ class JoinGroupRequestProtocol(Struct):
     metadata: Annotated[Bytes, versions("0+")] = b""
 
 
-class JoinGroupRequest(Message):
-    KEY: ClassVar[int] = 11
-    VERSIONS: ClassVar[str] = "0-9"
-    FLEXIBLE: ClassVar[str] = "6+"
-
+class JoinGroupRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     session_timeout_ms: Annotated[Int32, versions("0+")] = 0
     rebalance_timeout_ms: Annotated[Int32, versions("1+")] = -1
@@ -49,11 +46,7 @@ class JoinGroupResponseMember(Struct):
     metadata: Annotated[Bytes, versions("0+")] = b""
 
 
-class JoinGroupResponse(Message):
-    KEY: ClassVar[int] = 11
-    VERSIONS: ClassVar[str] = "0-9"
-    FLEXIBLE: ClassVar[str] = "6+"
-
+class JoinGroupResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("2+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     generation_id: Annotated[Int32, versions("0+")] = -1

@@ -10,9 +10,10 @@ Sources: KIP-345, KIP-800.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 
@@ -22,11 +23,7 @@ class MemberIdentity(Struct):
     reason: Annotated[String | None, versions("5+", nullable="5+")] = None
 
 
-class LeaveGroupRequest(Message):
-    KEY: ClassVar[int] = 13
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class LeaveGroupRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     member_id: Annotated[String, versions("0-2")] = ""
     members: Annotated[list[MemberIdentity], versions("3+")] = []
@@ -38,11 +35,7 @@ class MemberResponse(Struct):
     error_code: Annotated[Int16, versions("3+")] = 0
 
 
-class LeaveGroupResponse(Message):
-    KEY: ClassVar[int] = 13
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class LeaveGroupResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     members: Annotated[list[MemberResponse], versions("3+")] = []

@@ -10,17 +10,14 @@ Sources: KIP-518, KIP-848.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 
-class ListGroupsRequest(Message):
-    KEY: ClassVar[int] = 16
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class ListGroupsRequest(ApiMessage):
     states_filter: Annotated[list[String], versions("4+")] = []
     types_filter: Annotated[list[String], versions("5+")] = []
 
@@ -32,11 +29,7 @@ class ListedGroup(Struct):
     group_type: Annotated[String, versions("5+")] = ""
 
 
-class ListGroupsResponse(Message):
-    KEY: ClassVar[int] = 16
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class ListGroupsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     groups: Annotated[list[ListedGroup], versions("0+")] = []

@@ -14,9 +14,10 @@ Sources: KIP-79, KIP-320, KIP-734.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int8, Int16, Int32, Int64, String, versions
 
 
@@ -31,11 +32,7 @@ class ListOffsetsTopic(Struct):
     partitions: Annotated[list[ListOffsetsPartition], versions("0+")] = []
 
 
-class ListOffsetsRequest(Message):
-    KEY: ClassVar[int] = 2
-    VERSIONS: ClassVar[str] = "1-11"
-    FLEXIBLE: ClassVar[str] = "6+"
-
+class ListOffsetsRequest(ApiMessage):
     replica_id: Annotated[Int32, versions("0+")] = 0
     isolation_level: Annotated[Int8, versions("2+")] = 0
     topics: Annotated[list[ListOffsetsTopic], versions("0+")] = []
@@ -56,10 +53,6 @@ class ListOffsetsTopicResponse(Struct):
     partitions: Annotated[list[ListOffsetsPartitionResponse], versions("0+")] = []
 
 
-class ListOffsetsResponse(Message):
-    KEY: ClassVar[int] = 2
-    VERSIONS: ClassVar[str] = "1-11"
-    FLEXIBLE: ClassVar[str] = "6+"
-
+class ListOffsetsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("2+")] = 0
     topics: Annotated[list[ListOffsetsTopicResponse], versions("0+")] = []

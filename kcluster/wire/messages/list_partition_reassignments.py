@@ -7,9 +7,10 @@ Sources: KIP-455.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 
@@ -18,11 +19,7 @@ class ListPartitionReassignmentsTopics(Struct):
     partition_indexes: Annotated[list[Int32], versions("0+")] = []
 
 
-class ListPartitionReassignmentsRequest(Message):
-    KEY: ClassVar[int] = 46
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ListPartitionReassignmentsRequest(ApiMessage):
     timeout_ms: Annotated[Int32, versions("0+")] = 60000
     topics: Annotated[
         list[ListPartitionReassignmentsTopics] | None, versions("0+", nullable="0+")
@@ -41,11 +38,7 @@ class OngoingTopicReassignment(Struct):
     partitions: Annotated[list[OngoingPartitionReassignment], versions("0+")] = []
 
 
-class ListPartitionReassignmentsResponse(Message):
-    KEY: ClassVar[int] = 46
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ListPartitionReassignmentsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""

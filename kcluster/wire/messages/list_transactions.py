@@ -10,17 +10,14 @@ Source: KIP-664.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
-class ListTransactionsRequest(Message):
-    KEY: ClassVar[int] = 66
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ListTransactionsRequest(ApiMessage):
     state_filters: Annotated[list[String], versions("0+")] = []
     producer_id_filters: Annotated[list[Int64], versions("0+")] = []
     duration_filter: Annotated[Int64, versions("1+")] = -1
@@ -33,11 +30,7 @@ class TransactionState(Struct):
     transaction_state: Annotated[String, versions("0+")] = ""
 
 
-class ListTransactionsResponse(Message):
-    KEY: ClassVar[int] = 66
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ListTransactionsResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     unknown_state_filters: Annotated[list[String], versions("0+")] = []

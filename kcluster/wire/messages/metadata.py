@@ -19,9 +19,10 @@ Sources: KIP-4, KIP-320, KIP-430, KIP-516, KIP-1102.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Bool, Int16, Int32, String, Uuid, versions
 
 
@@ -30,11 +31,7 @@ class MetadataRequestTopic(Struct):
     name: Annotated[String | None, versions("0+", nullable="10+")] = ""
 
 
-class MetadataRequest(Message):
-    KEY: ClassVar[int] = 3
-    VERSIONS: ClassVar[str] = "0-13"
-    FLEXIBLE: ClassVar[str] = "9+"
-
+class MetadataRequest(ApiMessage):
     topics: Annotated[list[MetadataRequestTopic] | None, versions("0+", nullable="1+")] = []
     allow_auto_topic_creation: Annotated[Bool, versions("4+")] = True
     include_cluster_authorized_operations: Annotated[Bool, versions("8-10")] = False
@@ -69,11 +66,7 @@ class MetadataResponseTopic(Struct):
     """A bit field; -2147483648 if it was not requested."""
 
 
-class MetadataResponse(Message):
-    KEY: ClassVar[int] = 3
-    VERSIONS: ClassVar[str] = "0-13"
-    FLEXIBLE: ClassVar[str] = "9+"
-
+class MetadataResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("3+")] = 0
     brokers: Annotated[list[MetadataResponseBroker], versions("0+")] = []
     cluster_id: Annotated[String | None, versions("2+", nullable="2+")] = None

@@ -16,9 +16,10 @@ Sources: KIP-211, KIP-320, KIP-345, KIP-848.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Int16, Int32, Int64, String, Uuid, versions
 
 
@@ -35,11 +36,7 @@ class OffsetCommitRequestTopic(Struct):
     partitions: Annotated[list[OffsetCommitRequestPartition], versions("0+")] = []
 
 
-class OffsetCommitRequest(Message):
-    KEY: ClassVar[int] = 8
-    VERSIONS: ClassVar[str] = "2-10"
-    FLEXIBLE: ClassVar[str] = "8+"
-
+class OffsetCommitRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     generation_id_or_member_epoch: Annotated[Int32, versions("1+")] = -1
     member_id: Annotated[String, versions("1+")] = ""
@@ -59,10 +56,6 @@ class OffsetCommitResponseTopic(Struct):
     partitions: Annotated[list[OffsetCommitResponsePartition], versions("0+")] = []
 
 
-class OffsetCommitResponse(Message):
-    KEY: ClassVar[int] = 8
-    VERSIONS: ClassVar[str] = "2-10"
-    FLEXIBLE: ClassVar[str] = "8+"
-
+class OffsetCommitResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("3+")] = 0
     topics: Annotated[list[OffsetCommitResponseTopic], versions("0+")] = []

@@ -7,9 +7,10 @@ Source: KIP-496.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, String, versions
 
 
@@ -22,11 +23,7 @@ class OffsetDeleteRequestTopic(Struct):
     partitions: Annotated[list[OffsetDeleteRequestPartition], versions("0+")] = []
 
 
-class OffsetDeleteRequest(Message):
-    KEY: ClassVar[int] = 47
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
-
+class OffsetDeleteRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     topics: Annotated[list[OffsetDeleteRequestTopic], versions("0+")] = []
 
@@ -41,11 +38,7 @@ class OffsetDeleteResponseTopic(Struct):
     partitions: Annotated[list[OffsetDeleteResponsePartition], versions("0+")] = []
 
 
-class OffsetDeleteResponse(Message):
-    KEY: ClassVar[int] = 47
-    VERSIONS: ClassVar[str] = "0"
-    FLEXIBLE: ClassVar[str] = "none"
-
+class OffsetDeleteResponse(ApiMessage):
     error_code: Annotated[Int16, versions("0+")] = 0
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     topics: Annotated[list[OffsetDeleteResponseTopic], versions("0+")] = []

@@ -14,9 +14,10 @@ Sources: KIP-320, KIP-447, KIP-709, KIP-848.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Bool, Int16, Int32, Int64, String, Uuid, versions
 
 
@@ -38,11 +39,7 @@ class OffsetFetchRequestGroup(Struct):
     topics: Annotated[list[OffsetFetchRequestTopics] | None, versions("8+", nullable="8+")] = []
 
 
-class OffsetFetchRequest(Message):
-    KEY: ClassVar[int] = 9
-    VERSIONS: ClassVar[str] = "1-10"
-    FLEXIBLE: ClassVar[str] = "6+"
-
+class OffsetFetchRequest(ApiMessage):
     group_id: Annotated[String, versions("0-7")] = ""
     topics: Annotated[list[OffsetFetchRequestTopic] | None, versions("0-7", nullable="2-7")] = []
     groups: Annotated[list[OffsetFetchRequestGroup], versions("8+")] = []
@@ -82,11 +79,7 @@ class OffsetFetchResponseGroup(Struct):
     error_code: Annotated[Int16, versions("8+")] = 0
 
 
-class OffsetFetchResponse(Message):
-    KEY: ClassVar[int] = 9
-    VERSIONS: ClassVar[str] = "1-10"
-    FLEXIBLE: ClassVar[str] = "6+"
-
+class OffsetFetchResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("3+")] = 0
     topics: Annotated[list[OffsetFetchResponseTopic], versions("0-7")] = []
     error_code: Annotated[Int16, versions("2-7")] = 0

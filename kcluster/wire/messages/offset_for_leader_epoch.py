@@ -12,9 +12,10 @@ Sources: KIP-101, KIP-279, KIP-320.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
@@ -29,11 +30,7 @@ class OffsetForLeaderTopic(Struct):
     partitions: Annotated[list[OffsetForLeaderPartition], versions("0+")] = []
 
 
-class OffsetForLeaderEpochRequest(Message):
-    KEY: ClassVar[int] = 23
-    VERSIONS: ClassVar[str] = "2-4"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class OffsetForLeaderEpochRequest(ApiMessage):
     replica_id: Annotated[Int32, versions("3+")] = -2
     """-1 for a consumer, -2 for a debugging consumer, otherwise a broker id."""
     topics: Annotated[list[OffsetForLeaderTopic], versions("0+")] = []
@@ -51,10 +48,6 @@ class OffsetForLeaderTopicResult(Struct):
     partitions: Annotated[list[EpochEndOffset], versions("0+")] = []
 
 
-class OffsetForLeaderEpochResponse(Message):
-    KEY: ClassVar[int] = 23
-    VERSIONS: ClassVar[str] = "2-4"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class OffsetForLeaderEpochResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("2+")] = 0
     topics: Annotated[list[OffsetForLeaderTopicResult], versions("0+")] = []

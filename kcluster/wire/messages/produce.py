@@ -19,11 +19,12 @@ Sources: KIP-98, KIP-467, KIP-890, KIP-951.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 import msgspec
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import ZERO_UUID, Int16, Int32, Int64, Records, String, Uuid, versions
 
 
@@ -38,11 +39,7 @@ class TopicProduceData(Struct):
     partition_data: Annotated[list[PartitionProduceData], versions("0+")] = []
 
 
-class ProduceRequest(Message):
-    KEY: ClassVar[int] = 0
-    VERSIONS: ClassVar[str] = "3-13"
-    FLEXIBLE: ClassVar[str] = "9+"
-
+class ProduceRequest(ApiMessage):
     transactional_id: Annotated[String | None, versions("3+", nullable="3+")] = None
     acks: Annotated[Int16, versions("0+")] = 0
     """The replicas that must store the records before the response: 1 the leader, -1 all in the
@@ -91,11 +88,7 @@ class NodeEndpoint(Struct):
     rack: Annotated[String | None, versions("10+", nullable="10+")] = None
 
 
-class ProduceResponse(Message):
-    KEY: ClassVar[int] = 0
-    VERSIONS: ClassVar[str] = "3-13"
-    FLEXIBLE: ClassVar[str] = "9+"
-
+class ProduceResponse(ApiMessage):
     responses: Annotated[list[TopicProduceResponse], versions("0+")] = []
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     node_endpoints: Annotated[list[NodeEndpoint], versions("10+", tag=0, tagged="10+")] = []

@@ -9,25 +9,17 @@ Source: KIP-152, KIP-368.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.types import Bytes, Int16, Int64, String, versions
 
 
-class SaslAuthenticateRequest(Message):
-    KEY: ClassVar[int] = 36
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class SaslAuthenticateRequest(ApiMessage):
     auth_bytes: Annotated[Bytes, versions("0+")] = b""
 
 
-class SaslAuthenticateResponse(Message):
-    KEY: ClassVar[int] = 36
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "2+"
-
+class SaslAuthenticateResponse(ApiMessage):
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""
     auth_bytes: Annotated[Bytes, versions("0+")] = b""

@@ -10,25 +10,17 @@ Source: KIP-43, KIP-152.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message
+from kcluster.wire.apis import ApiMessage
 from kcluster.wire.types import Int16, String, versions
 
 
-class SaslHandshakeRequest(Message):
-    KEY: ClassVar[int] = 17
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "none"
-
+class SaslHandshakeRequest(ApiMessage):
     mechanism: Annotated[String, versions("0+")] = ""
 
 
-class SaslHandshakeResponse(Message):
-    KEY: ClassVar[int] = 17
-    VERSIONS: ClassVar[str] = "0-1"
-    FLEXIBLE: ClassVar[str] = "none"
-
+class SaslHandshakeResponse(ApiMessage):
     error_code: Annotated[Int16, versions("0+")] = 0
     mechanisms: Annotated[list[String], versions("0+")] = []
     """Those that the broker offers."""

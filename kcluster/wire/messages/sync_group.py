@@ -11,9 +11,10 @@ Sources: KIP-345, KIP-559.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bytes, Int16, Int32, String, versions
 
 
@@ -22,11 +23,7 @@ class SyncGroupRequestAssignment(Struct):
     assignment: Annotated[Bytes, versions("0+")] = b""
 
 
-class SyncGroupRequest(Message):
-    KEY: ClassVar[int] = 14
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class SyncGroupRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     generation_id: Annotated[Int32, versions("0+")] = 0
     member_id: Annotated[String, versions("0+")] = ""
@@ -36,11 +33,7 @@ class SyncGroupRequest(Message):
     assignments: Annotated[list[SyncGroupRequestAssignment], versions("0+")] = []
 
 
-class SyncGroupResponse(Message):
-    KEY: ClassVar[int] = 14
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "4+"
-
+class SyncGroupResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("1+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     protocol_type: Annotated[String | None, versions("5+", nullable="5+")] = None

@@ -15,9 +15,10 @@ Sources: KIP-98, KIP-320, KIP-447, KIP-890.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Int16, Int32, Int64, String, versions
 
 
@@ -33,11 +34,7 @@ class TxnOffsetCommitRequestTopic(Struct):
     partitions: Annotated[list[TxnOffsetCommitRequestPartition], versions("0+")] = []
 
 
-class TxnOffsetCommitRequest(Message):
-    KEY: ClassVar[int] = 28
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class TxnOffsetCommitRequest(ApiMessage):
     transactional_id: Annotated[String, versions("0+")] = ""
     group_id: Annotated[String, versions("0+")] = ""
     producer_id: Annotated[Int64, versions("0+")] = 0
@@ -58,10 +55,6 @@ class TxnOffsetCommitResponseTopic(Struct):
     partitions: Annotated[list[TxnOffsetCommitResponsePartition], versions("0+")] = []
 
 
-class TxnOffsetCommitResponse(Message):
-    KEY: ClassVar[int] = 28
-    VERSIONS: ClassVar[str] = "0-5"
-    FLEXIBLE: ClassVar[str] = "3+"
-
+class TxnOffsetCommitResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     topics: Annotated[list[TxnOffsetCommitResponseTopic], versions("0+")] = []

@@ -10,9 +10,10 @@ Sources: KIP-584, KIP-778, KIP-1022.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int8, Int16, Int32, String, versions
 
 
@@ -23,11 +24,7 @@ class FeatureUpdateKey(Struct):
     upgrade_type: Annotated[Int8, versions("1+")] = 1
 
 
-class UpdateFeaturesRequest(Message):
-    KEY: ClassVar[int] = 57
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class UpdateFeaturesRequest(ApiMessage):
     timeout_ms: Annotated[Int32, versions("0+")] = 60000
     feature_updates: Annotated[list[FeatureUpdateKey], versions("0+")] = []
     validate_only: Annotated[Bool, versions("1+")] = False
@@ -39,11 +36,7 @@ class UpdatableFeatureResult(Struct):
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""
 
 
-class UpdateFeaturesResponse(Message):
-    KEY: ClassVar[int] = 57
-    VERSIONS: ClassVar[str] = "0-2"
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class UpdateFeaturesResponse(ApiMessage):
     throttle_time_ms: Annotated[Int32, versions("0+")] = 0
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""

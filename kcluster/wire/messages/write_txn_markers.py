@@ -11,9 +11,10 @@ Sources: KIP-98, KIP-1228.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar
+from typing import Annotated
 
-from kcluster.wire.plan import Message, Struct
+from kcluster.wire.apis import ApiMessage
+from kcluster.wire.plan import Struct
 from kcluster.wire.types import Bool, Int8, Int16, Int32, Int64, String, versions
 
 
@@ -33,11 +34,7 @@ class WritableTxnMarker(Struct):
     transaction_version: Annotated[Int8, versions("2+")] = 0
 
 
-class WriteTxnMarkersRequest(Message):
-    KEY: ClassVar[int] = 27
-    VERSIONS: ClassVar[str] = "1-2"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class WriteTxnMarkersRequest(ApiMessage):
     markers: Annotated[list[WritableTxnMarker], versions("0+")] = []
 
 
@@ -56,9 +53,5 @@ class WritableTxnMarkerResult(Struct):
     topics: Annotated[list[WritableTxnMarkerTopicResult], versions("0+")] = []
 
 
-class WriteTxnMarkersResponse(Message):
-    KEY: ClassVar[int] = 27
-    VERSIONS: ClassVar[str] = "1-2"
-    FLEXIBLE: ClassVar[str] = "1+"
-
+class WriteTxnMarkersResponse(ApiMessage):
     markers: Annotated[list[WritableTxnMarkerResult], versions("0+")] = []
