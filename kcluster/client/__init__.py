@@ -17,7 +17,7 @@ AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines
     producer, consumer, admin, asynchronous   the public classes
     producer_calls, consumer_calls            what both kinds of producers and consumers share
     transactions                              the transactions of both kinds of producers
-    running                                   how a method waits: written once for both kinds
+    running                                   the base of all clients, and how their methods wait
     in_threads, in_event_loop                 run a client for the threads of a program, or asyncio
     driver                                    runs a state machine of `client_core` over a transport
     over_bus, over_tcp                        the transports: ZeroMQ and TCP; `connect` chooses one

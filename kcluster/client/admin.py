@@ -13,12 +13,12 @@ error code.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Final, ParamSpec, TypeVar
 
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.in_threads import BlockingRunner
-from kcluster.client.running import Blocking, Waiting
+from kcluster.client.running import Runner, Waiting, WaitingMethod
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core import group_operations as group_ops
 from kcluster.client_core import operations as ops
@@ -34,46 +34,21 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class AdminCalls:
-    """The methods that Admin and AsyncAdmin share."""
-
-    _core: AdminCore
-    timeout_ms: int
-
-    def _now_ms(self) -> int:
-        raise NotImplementedError
-
-    def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> Waiting[T]:
-        running = self._core.start(
-            operation, self._now_ms(), self.timeout_ms if timeout_ms is None else timeout_ms
-        )
-        try:
-            while not running.is_done:
-                yield 1000
-        finally:
-            self._core.forget(running)
-        if running.error is not None:
-            raise running.error
-        return running.result  # type: ignore[return-value]
-
-
-def waits(operation: Callable[P, Operation[T]]) -> Callable[Concatenate[Any, P], Waiting[T]]:
+def waits(operation: Callable[P, Operation[T]]) -> WaitingMethod[P, T]:
     """Make a method of an operation. The method waits until the operation has a result."""
 
-    def method(self: Any, /, *args: P.args, **given: P.kwargs) -> Waiting[T]:
-        waiting: Waiting[T] = self._do(operation(*args, **given))
-        return waiting
+    def method(self: AdminCalls, /, *args: P.args, **given: P.kwargs) -> Waiting[T]:
+        return self._do(operation(*args, **given))
 
     method.__doc__ = operation.__doc__
     method.__wrapped__ = operation  # type: ignore[attr-defined]
-    return method
+    return WaitingMethod(method)
 
 
-class Admin(AdminCalls, BlockingRunner):
-    """Reads and changes topics, configs, offsets, consumer groups and transactions. Any number of
-    threads can share it."""
+class AdminCalls(Runner):
+    """The constructor and the methods that Admin and AsyncAdmin share."""
 
-    _needs_background = False
+    _core: AdminCore
 
     @checked
     def __init__(
@@ -93,21 +68,52 @@ class Admin(AdminCalls, BlockingRunner):
         A call without a result after `timeout_ms` raises ApiError."""
         self.timeout_ms = timeout_ms
         target = Target(where, cluster, security, user)
-        BlockingRunner.__init__(
-            self, target, lambda brokers: AdminCore(Exchange(brokers, patience))
-        )
+        super().__init__(target, lambda brokers: AdminCore(Exchange(brokers, patience)))
+
+    def close(self) -> None:
+        self._close()
+
+    def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> Waiting[T]:
+        timeout_ms = self.timeout_ms if timeout_ms is None else timeout_ms
+        return self._result(self._core, operation, timeout_ms)
+
+    cluster = waits(ops.cluster)
+    topics = waits(ops.topics)
+    create_topic = waits(ops.create_topic)
+    delete_topics = waits(ops.delete_topics)
+    add_partitions = waits(ops.add_partitions)
+    elect_leaders = waits(ops.elect_leaders)
+    configs = waits(ops.configs)
+    alter_configs = waits(ops.alter_configs)
+    led = waits(ops.led)
+    offsets = waits(ops.offsets)
+    delete_records = waits(ops.delete_records)
+    groups = waits(group_ops.groups)
+    describe_group = waits(group_ops.describe_group)
+    describe_groups = waits(group_ops.describe_groups)
+    delete_group = waits(group_ops.delete_group)
+    committed = waits(group_ops.committed)
+    commit = waits(group_ops.commit)
+    delete_offsets = waits(group_ops.delete_offsets)
+    coordinator = waits(group_ops.coordinator)
+    transactions = waits(txn_ops.transactions)
+    describe_transactions = waits(txn_ops.describe_transactions)
+    open_transactions = waits(txn_ops.open_transactions)
+    fence_producer = waits(txn_ops.fence_producer)
+    abort_transaction = waits(txn_ops.abort_transaction)
+
+
+class Admin(AdminCalls, BlockingRunner):
+    """Reads and changes topics, configs, offsets, consumer groups and transactions. Any number of
+    threads can share it."""
+
+    _needs_background = False
 
     def __enter__(self) -> Admin:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-    def _now_ms(self) -> int:
-        return self._driver.now_ms()
-
-    def close(self) -> None:
-        self._close()
 
     @checked
     def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
@@ -122,28 +128,3 @@ class Admin(AdminCalls, BlockingRunner):
     def ids(self) -> list[int]:
         """The ids of the brokers that are running."""
         return [each.id for each in self.cluster().brokers]
-
-    cluster = Blocking(waits(ops.cluster))
-    topics = Blocking(waits(ops.topics))
-    create_topic = Blocking(waits(ops.create_topic))
-    delete_topics = Blocking(waits(ops.delete_topics))
-    add_partitions = Blocking(waits(ops.add_partitions))
-    elect_leaders = Blocking(waits(ops.elect_leaders))
-    configs = Blocking(waits(ops.configs))
-    alter_configs = Blocking(waits(ops.alter_configs))
-    led = Blocking(waits(ops.led))
-    offsets = Blocking(waits(ops.offsets))
-    delete_records = Blocking(waits(ops.delete_records))
-    groups = Blocking(waits(group_ops.groups))
-    describe_group = Blocking(waits(group_ops.describe_group))
-    describe_groups = Blocking(waits(group_ops.describe_groups))
-    delete_group = Blocking(waits(group_ops.delete_group))
-    committed = Blocking(waits(group_ops.committed))
-    commit = Blocking(waits(group_ops.commit))
-    delete_offsets = Blocking(waits(group_ops.delete_offsets))
-    coordinator = Blocking(waits(group_ops.coordinator))
-    transactions = Blocking(waits(txn_ops.transactions))
-    describe_transactions = Blocking(waits(txn_ops.describe_transactions))
-    open_transactions = Blocking(waits(txn_ops.open_transactions))
-    fence_producer = Blocking(waits(txn_ops.fence_producer))
-    abort_transaction = Blocking(waits(txn_ops.abort_transaction))

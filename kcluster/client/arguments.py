@@ -263,11 +263,13 @@ class Arguments:
 
 def checked(method: F) -> F:
     """Decorates a method, so that its arguments are checked and converted before it runs."""
-    owner, _, name = method.__qualname__.rpartition(".")
-    arguments = Arguments(method, owner if name == "__init__" else name, has_self=True)
+    name = method.__name__
+    # Several classes may inherit one constructor, and its errors name the class that was called.
+    arguments_of = functools.cache(partial(Arguments, method, has_self=True))
 
     @functools.wraps(method)
     def call(self: Any, *args: Any, **given: Any) -> Any:
+        arguments = arguments_of(type(self).__name__ if name == "__init__" else name)
         args, given = arguments.taken(args, given)
         return method(self, *args, **given)
 

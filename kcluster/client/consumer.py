@@ -14,23 +14,16 @@ Only one thread at a time can use a consumer, and only the process that created 
 
 from __future__ import annotations
 
-import re
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
-from kcluster.client.arguments import checked
-from kcluster.client.connect import Target, Where
-from kcluster.client.consumer_calls import BEGINNING, Callback, ConsumerCalls
-from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
+from kcluster.client.consumer_calls import ConsumerCalls
+from kcluster.client.driver import Transport
 from kcluster.client.in_threads import BlockingRunner
-from kcluster.client.running import Blocking, Waiting
-from kcluster.client.security import ClientSecurity
-from kcluster.client_core.consumer import Consumed, ConsumerSettings, From
-from kcluster.client_core.consumer_settings import consumer_settings
-from kcluster.client_core.exchange import Patience
-from kcluster.client_core.membership import CLASSIC, MembershipSettings
+from kcluster.client.running import Waiting
+from kcluster.client_core.consumer import Consumed
 from kcluster.errors import UsageError
 from kcluster.forks import not_here
 
@@ -44,60 +37,11 @@ class Consumer(ConsumerCalls, BlockingRunner):
     that consumer group and reads the partitions that the group assigns. Without `topics`, call
     `assign` to choose partitions."""
 
-    @checked
-    def __init__(
-        self,
-        where: Where | None = None,
-        topics: str | re.Pattern[str] | Iterable[str] = (),
-        settings: ConsumerSettings | None = None,
-        *,
-        cluster: str | None = None,
-        user: str | None = None,
-        security: ClientSecurity | str | None = None,
-        group: str | None = None,
-        start: From = BEGINNING,
-        auto_commit: bool = True,
-        commit_ms: int = 1_000,
-        on_assigned: Callback | None = None,
-        on_revoked: Callback | None = None,
-        on_lost: Callback | None = None,
-        group_protocol: str = CLASSIC,
-        isolation_level: str = "read_uncommitted",
-        membership: MembershipSettings | None = None,
-        patience: Patience | None = None,
-    ) -> None:
-        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
-        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
-        for TLS and the sign-in at any other cluster, or is the name of a properties file.
-
-        `topics`: names, or a pattern such as `re.compile("orders-.*")`, which has to match a whole
-        name. Matching topics that are created later are found within seconds, and read from their
-        start.
-
-        `start`: where to begin. A group member begins there only in partitions for which its group
-        has no committed offset.
-
-        `auto_commit`: each `poll` marks the records of the previous one as processed. Without it,
-        call `done` or `commit`. Offsets of processed records are committed every `commit_ms`.
-
-        `on_assigned` is called with new partitions. `on_revoked` is called before partitions are
-        handed over, while their offsets can still be committed. `on_lost` is called when they were
-        taken away, and other members may read them already.
-
-        `group_protocol="consumer"` is the protocol of KIP-848: the group coordinator assigns
-        partitions, and only those that move are revoked. Use the same for all members of a group.
-
-        `isolation_level="read_committed"` returns no records of aborted or open transactions."""
-        names = subscription(topics)
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
         self._thread = threading.RLock()
         """Held by the thread that uses this consumer."""
-        target = Target(where, cluster, security, user)
-        BlockingRunner.__init__(self, target, lambda brokers: ConsumerSession(
-            brokers, names, group, start, consumer_settings(settings, isolation_level),
-            member_settings(group_protocol, membership), patience, commit_ms,
-        ))  # fmt: skip
         self._needs_background = self._core.group is not None
-        self._begin(names, start, auto_commit, on_assigned, on_revoked, on_lost)
 
     def __enter__(self) -> Consumer:
         return self
@@ -109,12 +53,6 @@ class Consumer(ConsumerCalls, BlockingRunner):
         """Yields records, and never ends."""
         while True:
             yield from self.poll()
-
-    def _now_ms(self) -> int:
-        return self._driver.now_ms()
-
-    def _send_soon(self) -> None:
-        BlockingRunner._send_soon(self)
 
     def _run(self, waiting: Waiting[T]) -> T:
         with self._in_this_thread():
@@ -139,15 +77,6 @@ class Consumer(ConsumerCalls, BlockingRunner):
             yield
         finally:
             self._thread.release()
-
-    poll = Blocking(ConsumerCalls._poll)
-    commit = Blocking(ConsumerCalls._commit)
-    committed = Blocking(ConsumerCalls._committed)
-    topics = Blocking(ConsumerCalls._topics)
-    offsets_for_time = Blocking(ConsumerCalls._offsets_for_time)
-    beginnings = Blocking(ConsumerCalls._beginnings)
-    ends = Blocking(ConsumerCalls._ends)
-    leave = Blocking(ConsumerCalls._leave)
 
     def read_to_end(self) -> Iterator[Consumed]:
         """Yields the records that existed when the partitions were assigned, then ends."""

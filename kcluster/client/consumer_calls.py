@@ -1,4 +1,4 @@
-"""The methods that Consumer and AsyncConsumer share.
+"""The constructor and the methods that Consumer and AsyncConsumer share.
 
 Those that wait are generators; see `running.py`. The others use the state machine in the context
 `_using`, because another thread may run it.
@@ -13,12 +13,17 @@ from typing import Any, Final, TypeVar
 
 from kcluster import clock
 from kcluster.client.arguments import checked
-from kcluster.client.consumer_session import ConsumerSession
-from kcluster.client.running import CALLBACKS, Deadline, Waiting
+from kcluster.client.connect import Target, Where
+from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
+from kcluster.client.running import CALLBACKS, Deadline, Runner, Waiting, WaitingMethod
+from kcluster.client.security import ClientSecurity
 from kcluster.client_core import group_operations, operations
-from kcluster.client_core.admin import Operation
-from kcluster.client_core.consumer import Consumed, From
+from kcluster.client_core.admin import OPERATION_MS, Operation
+from kcluster.client_core.consumer import Consumed, ConsumerSettings, From
+from kcluster.client_core.consumer_settings import consumer_settings
+from kcluster.client_core.exchange import Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
+from kcluster.client_core.membership import CLASSIC, MembershipSettings
 from kcluster.errors import ApiError, ErrorCode, TransactionAborted, UsageError
 from kcluster.model import TopicPartition
 
@@ -32,52 +37,84 @@ Callback = Callable[[list[TopicPartition]], None]
 T = TypeVar("T")
 
 
-class ConsumerCalls:
-    """The methods that Consumer and AsyncConsumer share."""
+class ConsumerCalls(Runner):
+    """The constructor and the methods that Consumer and AsyncConsumer share."""
 
     _core: ConsumerSession
-    _on_assigned: Callback | None
-    _on_revoked: Callback | None
-    _on_lost: Callback | None
-    _auto_commit: bool
-    _events: list[Assigned | Revoked]
     _is_calling_back = False
     _taken_s: tuple[float, float] | None = None
     """When `poll` returned the first and the last records that no transaction has committed."""
 
-    def _now_ms(self) -> int:
-        raise NotImplementedError
+    @checked
+    def __init__(
+        self,
+        where: Where | None = None,
+        topics: str | re.Pattern[str] | Iterable[str] = (),
+        settings: ConsumerSettings | None = None,
+        *,
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        group: str | None = None,
+        start: From = BEGINNING,
+        auto_commit: bool = True,
+        commit_ms: int = 1_000,
+        on_assigned: Callback | None = None,
+        on_revoked: Callback | None = None,
+        on_lost: Callback | None = None,
+        group_protocol: str = CLASSIC,
+        isolation_level: str = "read_uncommitted",
+        membership: MembershipSettings | None = None,
+        patience: Patience | None = None,
+    ) -> None:
+        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
+        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
+        for TLS and the sign-in at any other cluster, or is the name of a properties file.
 
-    def _send_soon(self) -> None:
-        raise NotImplementedError
+        `topics`: names, or a pattern such as `re.compile("orders-.*")`, which has to match a whole
+        name. Matching topics that are created later are found within seconds, and read from their
+        start.
+
+        `start`: where to begin. A group member begins there only in partitions for which its group
+        has no committed offset.
+
+        `auto_commit`: each `poll` marks the records of the previous one as processed. Without it,
+        call `done` or `commit`. Offsets of processed records are committed every `commit_ms`.
+
+        `on_assigned` is called with new partitions. `on_revoked` is called before partitions are
+        handed over, while their offsets can still be committed. `on_lost` is called when they were
+        taken away, and other members may read them already.
+
+        `group_protocol="consumer"` is the protocol of KIP-848: the group coordinator assigns
+        partitions, and only those that move are revoked. Use the same for all members of a group.
+
+        `isolation_level="read_committed"` returns no records of aborted or open transactions."""
+        names = subscription(topics)
+
+        def make_core(brokers: list[int]) -> ConsumerSession:
+            reading = consumer_settings(settings, isolation_level)
+            member = member_settings(group_protocol, membership)
+            return ConsumerSession(
+                brokers, names, group, start, reading, member, patience, commit_ms
+            )
+
+        super().__init__(Target(where, cluster, security, user), make_core)
+        self._on_assigned, self._on_revoked, self._on_lost = on_assigned, on_revoked, on_lost
+        self._auto_commit = auto_commit
+        self._events: list[Assigned | Revoked] = []
+        if self._core.group is not None:
+            # The program may still process records of the partitions that move to another member.
+            self._core.group.asks_before_revoking = True
+            self._core.group.join(self._now_ms())
+        elif isinstance(names, re.Pattern):
+            self._core.reader.assign_matching(names, start, self._now_ms())
+        else:
+            for topic in names:
+                self._core.reader.assign(topic, None, start, self._now_ms())
 
     def _using(self) -> AbstractContextManager[Any]:
         """The context of each method that uses the state machine and does not wait."""
-        raise NotImplementedError
-
-    def _begin(
-        self,
-        topics: list[str] | re.Pattern[str],
-        start: From,
-        auto_commit: bool,
-        on_assigned: Callback | None,
-        on_revoked: Callback | None,
-        on_lost: Callback | None,
-    ) -> None:
-        self._on_assigned, self._on_revoked = on_assigned, on_revoked
-        self._on_lost = on_lost
-        self._auto_commit = auto_commit
-        self._events = []
-        group = self._core.group
-        if group is not None:
-            # The program may still process records of the partitions that move to another member.
-            group.asks_before_revoking = True
-            group.join(self._now_ms())
-        elif isinstance(topics, re.Pattern):
-            self._core.reader.assign_matching(topics, start, self._now_ms())
-        else:
-            for topic in topics:
-                self._core.reader.assign(topic, None, start, self._now_ms())
+        return self._lock
 
     # --- partitions and positions
 
@@ -231,7 +268,8 @@ class ConsumerCalls:
 
     # --- waiting
 
-    def _poll(
+    @WaitingMethod
+    def poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
     ) -> Waiting[list[Consumed]]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
@@ -268,17 +306,10 @@ class ConsumerCalls:
             yield CALLBACKS
 
     def _ask(self, operation: Operation[T]) -> Waiting[T]:
-        running = self._core.admin.start(operation, self._now_ms())
-        try:
-            while not running.is_done:
-                yield 1000
-        finally:
-            self._core.admin.forget(running)
-        if running.error is not None:
-            raise running.error
-        return running.result  # type: ignore[return-value]
+        return self._result(self._core.admin, operation, OPERATION_MS)
 
-    def _commit(
+    @WaitingMethod
+    def commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
     ) -> Waiting[None]:
         """Commit offsets for the group, and return when they are committed.
@@ -357,7 +388,8 @@ class ConsumerCalls:
         self._taken_s = None
         self._core.settled(offsets)
 
-    def _committed(
+    @WaitingMethod
+    def committed(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The offsets that the group has committed, for these partitions or for all.
@@ -377,11 +409,13 @@ class ConsumerCalls:
             )  # fmt: skip
         return self._core.group_id
 
-    def _topics(self) -> Waiting[list[str]]:
+    @WaitingMethod
+    def topics(self) -> Waiting[list[str]]:
         """The names of all topics of the cluster, including internal ones."""
         return [each.name for each in (yield from self._ask(operations.topics(internal=True)))]
 
-    def _offsets_for_time(
+    @WaitingMethod
+    def offsets_for_time(
         self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The offset of the first record with this timestamp or a later one, by partition.
@@ -389,13 +423,15 @@ class ConsumerCalls:
         `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
         return (yield from self._offsets(timestamp_ms, partitions))
 
-    def _beginnings(
+    @WaitingMethod
+    def beginnings(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The log start offset of these partitions, or of the assigned ones."""
         return (yield from self._offsets(operations.EARLIEST, partitions))
 
-    def _ends(
+    @WaitingMethod
+    def ends(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the
@@ -410,7 +446,8 @@ class ConsumerCalls:
         found = yield from self._ask(operations.offsets(wanted, at, isolation_level))
         return {tp: each.offset for tp, each in found.items()}
 
-    def _leave(self) -> Waiting[None]:
+    @WaitingMethod
+    def leave(self) -> Waiting[None]:
         """Commit the offsets of processed records and leave the group.
 
         Returns when the coordinator has confirmed it, or after `leave_ms` without an answer."""

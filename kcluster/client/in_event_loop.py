@@ -7,34 +7,29 @@ program awaits something else. Then it wakes the methods that wait.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from kcluster import clock
-from kcluster.client.connect import Target, refused
-from kcluster.client.driver import Core, Driver
+from kcluster.client.connect import refused
+from kcluster.client.driver import Transport
 from kcluster.client.over_tcp import TcpTransport
-from kcluster.client.running import CALLBACKS, Waiting
+from kcluster.client.running import CALLBACKS, Runner, Waiting
 from kcluster.errors import AuthenticationFailed
-from kcluster.forks import OfOneProcess, not_here, watch
+from kcluster.forks import not_here
 
 T = TypeVar("T")
 
 
-class AsyncRunner(OfOneProcess):
+class AsyncRunner(Runner):
     """The base class of clients whose methods are coroutines. A client belongs to the event loop in
     which it is created."""
 
-    _core: Any
-    """The state machine, a `Core`."""
+    def _connect(self) -> Transport:
+        """Begin to connect; `_connected` waits for the result."""
+        return self._target.begin()
 
-    def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
-        """Begin to connect. `make_core` gets the ids of the brokers that can be reached."""
-        transport = target.begin()
-        self._core = make_core(transport.brokers())
-        self._transport = transport
-        self._driver = Driver(self._core, transport)
-        self._lock = self._driver.lock
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
         self._loop = asyncio.get_running_loop()
         self._waiters: set[asyncio.Future[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -44,10 +39,6 @@ class AsyncRunner(OfOneProcess):
         self._is_step_due = False
         self._descriptor = transport.fileno()
         self._loop.add_reader(self._descriptor, self._step)
-        watch(self)
-
-    def _now_ms(self) -> int:
-        return self._driver.now_ms()
 
     async def _connected(self) -> None:
         """Return when a broker has accepted a connection. When none does, this closes the client
@@ -135,9 +126,6 @@ class AsyncRunner(OfOneProcess):
                 _wake(waiter)
         return has_changed
 
-    def _call_back(self) -> None:
-        """Call the callbacks of the program that are due. For subclasses."""
-
     def _after_step(self) -> None:
         """A hook for subclasses, called after each step."""
 
@@ -162,10 +150,6 @@ class AsyncRunner(OfOneProcess):
         self._step()
         for waiter in self._waiters:
             _wake(waiter)
-
-    def forked(self) -> None:
-        super().forked()
-        self._driver.abandon()
 
     def _close(self) -> None:
         if self._is_copy:

@@ -20,14 +20,12 @@ from __future__ import annotations
 import queue
 import threading
 import weakref
-from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
-from kcluster.client.connect import Target
-from kcluster.client.driver import STEP_MS_MAX, Core, Driver, Transport
-from kcluster.client.running import CALLBACKS, Waiting
+from kcluster.client.driver import STEP_MS_MAX, Transport
+from kcluster.client.running import CALLBACKS, Runner, Waiting
 from kcluster.errors import UsageError
-from kcluster.forks import OfOneProcess, not_here, watch
+from kcluster.forks import not_here
 
 T = TypeVar("T")
 
@@ -41,27 +39,17 @@ BACKGROUND: Final = 0
 """Stands for the background thread in place of a thread's id."""
 
 
-class BlockingRunner(OfOneProcess):
+class BlockingRunner(Runner):
     """The base class of clients whose methods block. Any number of threads can use it."""
 
     _needs_background = True
     """Whether something has to be done while no method of this client runs."""
 
-    _core: Any
-    """The state machine, a `Core`."""
-
-    def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
-        """Connect. `make_core` gets the ids of the brokers that can be reached."""
-        self._target, self._make_core = target, make_core
-        self._open(target.reach())
-        watch(self)
+    def _connect(self) -> Transport:
+        return self._target.reach()
 
     def _open(self, transport: Transport) -> None:
-        self._core = self._make_core(transport.brokers())
-        self._transport = transport
-        self._driver = Driver(self._core, transport)
-        self._lock = self._driver.lock
-        """Held while a thread uses the state machine, and never while it waits for something."""
+        super()._open(transport)
         self._changed = threading.Condition(self._lock)
         """Notified after each step of the driving thread, if other threads wait for one."""
         self._waiting = 0
@@ -83,9 +71,6 @@ class BlockingRunner(OfOneProcess):
         self._was_forked = False
         self._is_usable = True
         """It is neither closed nor a copy."""
-
-    def _now_ms(self) -> int:
-        return self._driver.now_ms()
 
     # --- threads that are in a method
 
@@ -165,12 +150,8 @@ class BlockingRunner(OfOneProcess):
             self._driver.wake()
 
     def _send_soon(self) -> None:
-        """The program has changed what the state machine wants to send."""
         with self._lock:
             self._hand_over()
-
-    def _call_back(self) -> None:
-        """Call the callbacks of the program that are due. For subclasses."""
 
     # --- the background thread
 
@@ -276,7 +257,6 @@ class BlockingRunner(OfOneProcess):
         super().forked()
         self._is_usable = False
         self._lock = threading.RLock()
-        self._driver.abandon()
 
     def _begin_anew(self) -> None:
         """A child process uses its copy of this client: connect again. Raises UsageError when the

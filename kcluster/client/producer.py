@@ -16,38 +16,20 @@ parent goes on. One with a transactional id cannot be used in the child.
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster import clock
 from kcluster.client.arguments import checked
-from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Transport
 from kcluster.client.in_threads import BlockingRunner
-from kcluster.client.producer_calls import (
-    CLOSE_S,
-    DEFAULTS,
-    SEND,
-    ProducerCalls,
-    new_core,
-    producer_settings,
-)
-from kcluster.client.running import CALLBACKS, Blocking, Waiting
-from kcluster.client.security import ClientSecurity
+from kcluster.client.producer_calls import SEND, ProducerCalls
+from kcluster.client.running import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, initialize, send_offsets
-from kcluster.client_core.exchange import Patience
-from kcluster.client_core.producer import (
-    Delivered,
-    Delivery,
-    Failed,
-    ProducerSettings,
-)
-from kcluster.errors import ApiError, ArgumentError, ErrorCode
+from kcluster.client_core.producer import Delivered, Delivery, Failed
+from kcluster.errors import ArgumentError
 from kcluster.forks import HERE, not_here
-from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
 
 if TYPE_CHECKING:
@@ -63,44 +45,8 @@ class Producer(ProducerCalls, BlockingRunner):
     Used as a context manager, it calls `flush` at the end, and raises ApiError for the first failed
     record whose error the program has not read."""
 
-    @checked
-    def __init__(
-        self,
-        where: Where | None = None,
-        settings: ProducerSettings | None = None,
-        *,
-        cluster: str | None = None,
-        user: str | None = None,
-        security: ClientSecurity | str | None = None,
-        acks: int | str = "all",
-        compression: str | Compression = Compression.NONE,
-        linger_ms: int = DEFAULTS.linger_ms,
-        batch_bytes: int = DEFAULTS.batch_bytes,
-        is_idempotent: bool = True,
-        delivery_ms: int = DEFAULTS.delivery_ms,
-        transactional_id: str | None = None,
-        transaction_timeout_ms: int = DEFAULTS.transaction_timeout_ms,
-        patience: Patience | None = None,
-        creates_topics: bool = True,
-    ) -> None:
-        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
-        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
-        for TLS and the sign-in at any other cluster, or is the name of a properties file.
-
-        `settings` replaces the arguments from `acks` to `transaction_timeout_ms`, and has more
-        fields. `creates_topics` lets the broker create a topic that does not exist.
-
-        With a `transactional_id`, records are sent in transactions; see `transaction`. Each running
-        producer needs an id of its own. A program that starts again uses the same id as before: its
-        new producer aborts the transaction that the previous one has left open."""
-        settings = settings or producer_settings(
-            acks, compression, linger_ms, batch_bytes, is_idempotent, delivery_ms,
-            transactional_id, transaction_timeout_ms,
-        )  # fmt: skip
-        make_core = partial(new_core, settings, patience, creates_topics=creates_topics)
-        BlockingRunner.__init__(self, Target(where, cluster, security, user), make_core)
-        self._since_step = 0
-        self._sent_offsets = []
+    _since_step = 0
+    """How many records were sent since `send` or `poll` last served the sockets."""
 
     def _on_created(self, call: Callable[[str], None]) -> None:
         """Have this function called with the name of each topic that this producer creates."""
@@ -110,7 +56,6 @@ class Producer(ProducerCalls, BlockingRunner):
         if self._is_copy:
             self._core.disown()
         super()._open(transport)
-        self._calls_back = threading.Lock()
 
     def _begin_anew(self) -> None:
         if self._core.transactions is not None:
@@ -133,12 +78,7 @@ class Producer(ProducerCalls, BlockingRunner):
             return  # The program has closed it, or it belongs to the parent of this process.
         try:
             if kind is None:
-                if not self.flush():
-                    raise ApiError(
-                        ErrorCode.REQUEST_TIMED_OUT,
-                        f"some records were not acknowledged within {CLOSE_S:g} s",
-                    )
-                self.raise_failure()
+                self._check_delivered(is_flushed=self.flush())
         finally:
             self.close()
 
@@ -243,11 +183,3 @@ class Producer(ProducerCalls, BlockingRunner):
         yield 0 if self._core.events else timeout_ms
         yield CALLBACKS
         return self.take()
-
-    flush = Blocking(ProducerCalls._flush)
-    wait = Blocking(ProducerCalls._wait_for)
-
-    def close(self) -> None:
-        """Close the connections. Records that are not acknowledged are dropped; call `flush`
-        first to deliver them."""
-        self._close()

@@ -11,8 +11,11 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from kcluster import clock
-from kcluster.client.arguments import Arguments
-from kcluster.client.running import CALLBACKS, Deadline, Waiting
+from kcluster.client.arguments import Arguments, checked
+from kcluster.client.connect import Target, Where
+from kcluster.client.driver import Transport
+from kcluster.client.running import CALLBACKS, Deadline, Runner, Waiting, WaitingMethod
+from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.producer import (
     Delivered,
@@ -22,7 +25,6 @@ from kcluster.client_core.producer import (
     ProducerSettings,
 )
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.forks import OfOneProcess
 from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
@@ -37,51 +39,26 @@ DEFAULTS: Final = ProducerSettings()
 ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
 
-def producer_settings(
-    acks: int | str,
-    compression: str | Compression,
-    linger_ms: int,
-    batch_bytes: int,
-    is_idempotent: bool,
-    delivery_ms: int,
-    transactional_id: str | None,
-    transaction_timeout_ms: int,
-) -> ProducerSettings:
-    """The settings for these arguments. Raises UsageError for an unknown `acks` or codec."""
+def _acks(acks: int | str) -> int:
+    """Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
     if str(acks) not in ACKS:
         raise UsageError(f"acks cannot be {acks!r}", "it must be all, 1 or 0", 'acks="all"', 2)
-    if isinstance(compression, str):
-        known = {codec.name.lower(): codec for codec in Compression}
-        if compression not in known:
-            raise UsageError(
-                f"compression cannot be {compression!r}",
-                f"it must be one of {', '.join(known)}",
-                'compression="zstd"',
-                2,
-            )
-        compression = known[compression]
-    return ProducerSettings(
-        acks=ACKS[str(acks)],
-        compression=compression,
-        is_idempotent=is_idempotent,
-        linger_ms=linger_ms,
-        batch_bytes=batch_bytes,
-        delivery_ms=delivery_ms,
-        transactional_id=transactional_id,
-        transaction_timeout_ms=transaction_timeout_ms,
-    )
+    return ACKS[str(acks)]
 
 
-def new_core(
-    settings: ProducerSettings,
-    patience: Patience | None,
-    brokers: list[int],
-    *,
-    creates_topics: bool,
-) -> ProducerCore:
-    """A state machine for a producer that can reach these brokers."""
-    exchange = Exchange(brokers, patience, creates_topics=creates_topics)
-    return ProducerCore(exchange, settings, Random())
+def _codec(compression: str | Compression) -> Compression:
+    """The codec for the argument `compression`. Raises UsageError for an unknown name."""
+    if not isinstance(compression, str):
+        return compression
+    known = {codec.name.lower(): codec for codec in Compression}
+    if compression not in known:
+        raise UsageError(
+            f"compression cannot be {compression!r}",
+            f"it must be one of {', '.join(known)}",
+            'compression="zstd"',
+            2,
+        )
+    return known[compression]
 
 
 def _record(
@@ -99,17 +76,66 @@ def _record(
 SEND: Final = Arguments(_record, "send", has_self=False)
 
 
-class ProducerCalls(OfOneProcess):
-    """The methods that Producer and AsyncProducer share."""
+class ProducerCalls(Runner):
+    """The constructor and the methods that Producer and AsyncProducer share."""
 
     _core: ProducerCore
-    _lock: threading.RLock
-    _calls_back: threading.Lock
-    """Held by the thread that calls callbacks."""
-    _sent_offsets: list[tuple[ConsumerCalls, dict[TopicPartition, int]]]
-    """The offsets that the open transaction commits."""
     _aborted_s: float = 0.0
     """The monotonic time at which the last transaction was aborted, or could not begin."""
+
+    @checked
+    def __init__(
+        self,
+        where: Where | None = None,
+        settings: ProducerSettings | None = None,
+        *,
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        acks: int | str = "all",
+        compression: str | Compression = Compression.NONE,
+        linger_ms: int = DEFAULTS.linger_ms,
+        batch_bytes: int = DEFAULTS.batch_bytes,
+        is_idempotent: bool = True,
+        delivery_ms: int = DEFAULTS.delivery_ms,
+        transactional_id: str | None = None,
+        transaction_timeout_ms: int = DEFAULTS.transaction_timeout_ms,
+        patience: Patience | None = None,
+        creates_topics: bool = True,
+    ) -> None:
+        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
+        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
+        for TLS and the sign-in at any other cluster, or is the name of a properties file.
+
+        `settings` replaces the arguments from `acks` to `transaction_timeout_ms`, and has more
+        fields. `creates_topics` lets the broker create a topic that does not exist.
+
+        With a `transactional_id`, records are sent in transactions; see `transaction`. Each running
+        producer needs an id of its own. A program that starts again uses the same id as before: its
+        new producer aborts the transaction that the previous one has left open."""
+        settings = settings or ProducerSettings(
+            acks=_acks(acks),
+            compression=_codec(compression),
+            is_idempotent=is_idempotent,
+            linger_ms=linger_ms,
+            batch_bytes=batch_bytes,
+            delivery_ms=delivery_ms,
+            transactional_id=transactional_id,
+            transaction_timeout_ms=transaction_timeout_ms,
+        )
+
+        def make_core(brokers: list[int]) -> ProducerCore:
+            exchange = Exchange(brokers, patience, creates_topics=creates_topics)
+            return ProducerCore(exchange, settings, Random())
+
+        super().__init__(Target(where, cluster, security, user), make_core)
+        self._sent_offsets: list[tuple[ConsumerCalls, dict[TopicPartition, int]]] = []
+        """The offsets that the open transaction commits."""
+
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
+        self._calls_back = threading.Lock()
+        """Held by the thread that calls callbacks."""
 
     def _call_back(self) -> None:
         """Call the callbacks of records with a result, in one thread at a time, so that the program
@@ -145,7 +171,18 @@ class ProducerCalls(OfOneProcess):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
+    def _check_delivered(self, *, is_flushed: bool) -> None:
+        """Raise ApiError at the end of a `with` block if a record may not have been written.
+        `is_flushed` is the result of `flush`."""
+        if not is_flushed:
+            raise ApiError(
+                ErrorCode.REQUEST_TIMED_OUT,
+                f"some records were not acknowledged within {CLOSE_S:g} s",
+            )
+        self.raise_failure()
+
+    @WaitingMethod
+    def flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout_s` was over first."""
@@ -165,7 +202,8 @@ class ProducerCalls(OfOneProcess):
             yield deadline.left_ms
             yield CALLBACKS
 
-    def _wait_for(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Waiting[Delivery]:
+    @WaitingMethod
+    def wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Waiting[Delivery]:
         """Wait until this record is acknowledged.
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
@@ -183,3 +221,8 @@ class ProducerCalls(OfOneProcess):
         if (error := delivery.error) is not None:
             raise error
         return delivery
+
+    def close(self) -> None:
+        """Close the connections. Records that are not acknowledged are dropped; use `flush` first
+        to deliver them."""
+        self._close()

@@ -1,13 +1,15 @@
 """How a method of a public client waits: written once, for threads and for asyncio.
 
-Each method that waits is a generator that yields the longest time to wait. `Blocking` makes an
-ordinary method of it, and `Awaited` a coroutine:
+Each method that waits is a generator that yields the longest time to wait. `WaitingMethod` makes an
+ordinary method of it for a client that blocks, and a coroutine for a client of asyncio:
 
-    def _poll(self, ...) -> Waiting[list[Consumed]]:
-        yield 100                                 # wait until something happens, at most 100 ms
+    class ConsumerCalls(Runner):
+        @WaitingMethod
+        def poll(self, ...) -> Waiting[list[Consumed]]:
+            yield 100                             # wait until something happens, at most 100 ms
 
-    class Consumer:       poll = Blocking(_poll)      # consumer.poll(...)
-    class AsyncConsumer:  poll = Awaited(_poll)       # await consumer.poll(...)
+    class Consumer(ConsumerCalls, BlockingRunner)       # consumer.poll(...)
+    class AsyncConsumer(ConsumerCalls, AsyncRunner)     # await consumer.poll(...)
 
 `in_threads.BlockingRunner` and `in_event_loop.AsyncRunner` run these generators.
 """
@@ -16,10 +18,27 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Final,
+    Generic,
+    ParamSpec,
+    Protocol,
+    Self,
+    TypeVar,
+    overload,
+)
 
 from kcluster import clock
 from kcluster.client.arguments import Arguments
+from kcluster.client.connect import Target
+from kcluster.client.driver import Core, Driver, Transport
+from kcluster.forks import OfOneProcess, watch
+
+if TYPE_CHECKING:
+    from kcluster.client_core.admin import AdminCore, Operation
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -34,25 +53,94 @@ CALLBACKS: Final = -1.0
 use the client meanwhile, and so may the callbacks."""
 
 
-def _arguments(method: Callable[..., Any]) -> Arguments:
-    """The arguments of a method, or those of the operation that it runs (see `admin.waits`)."""
-    operation = inspect.unwrap(method)
-    return Arguments(operation, method.__name__, has_self=operation is method)
+class Runner(OfOneProcess):
+    """The base class of all clients: it has a state machine, and the driver that runs it.
+
+    A client has two subclasses of this one as its bases. The first has its arguments and its
+    methods, such as `ConsumerCalls`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
+
+    _core: Any
+    """The state machine, a `Core`."""
+
+    def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
+        """Connect. `make_core` gets the ids of the brokers that can be reached."""
+        self._target, self._make_core = target, make_core
+        self._open(self._connect())
+        watch(self)
+
+    def _open(self, transport: Transport) -> None:
+        """Make a new state machine for this transport. Subclasses add their own state."""
+        self._core = self._make_core(transport.brokers())
+        self._transport = transport
+        self._driver = Driver(self._core, transport)
+        self._lock = self._driver.lock
+        """Held while a thread uses the state machine, and never while it waits for something."""
+
+    def _connect(self) -> Transport:
+        raise NotImplementedError
+
+    def _send_soon(self) -> None:
+        """The program has changed what the state machine wants to send."""
+        raise NotImplementedError
+
+    def _close(self) -> None:
+        raise NotImplementedError
+
+    def _call_back(self) -> None:
+        """Call the callbacks of the program that are due. For subclasses."""
+
+    def _now_ms(self) -> int:
+        return self._driver.now_ms()
+
+    def _result(self, admin: AdminCore, operation: Operation[T], timeout_ms: int) -> Waiting[T]:
+        """Run an operation, and return its result or raise its error."""
+        running = admin.start(operation, self._now_ms(), timeout_ms)
+        try:
+            while not running.is_done:
+                yield 1000
+        finally:
+            admin.forget(running)
+        if running.error is not None:
+            raise running.error
+        return running.result  # type: ignore[return-value]
+
+    def forked(self) -> None:
+        super().forked()
+        self._driver.abandon()
 
 
-class _Method(Generic[P, T]):
-    """A generator method of a client, whose arguments are checked."""
+class _Awaiting(Protocol):
+    """Type checkers recognize the clients of asyncio by this method of `AsyncRunner`."""
+
+    async def _wait(self, timeout_ms: float) -> None: ...
+
+
+class WaitingMethod(Generic[P, T]):
+    """Makes a public method of a generator method. It checks the arguments, and has the `_run` of
+    the client run the generator to its end."""
 
     def __init__(self, method: Callable[Concatenate[Any, P], Waiting[T]]) -> None:
         self._method = method
         self.__doc__ = method.__doc__
-        self._arguments = _arguments(method)
+        # A method that runs an operation has the arguments of that (see `admin.waits`).
+        operation = inspect.unwrap(method)
+        self._arguments = Arguments(operation, method.__name__, has_self=operation is method)
 
     def __set_name__(self, owner: type, name: str) -> None:
         self._arguments.name = name
 
-    def _of(self, client: Any) -> Any:
-        """The method of this client, which its `_run` runs to the end."""
+    @overload
+    def __get__(self, client: None, owner: Any) -> Self: ...
+
+    @overload
+    def __get__(self, client: _Awaiting, owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
+
+    @overload
+    def __get__(self, client: Runner, owner: Any) -> Callable[P, T]: ...
+
+    def __get__(self, client: Any, owner: Any) -> Any:
+        if client is None:
+            return self
         method, arguments = self._method, self._arguments
 
         def call(*args: Any, **given: Any) -> Any:
@@ -61,32 +149,6 @@ class _Method(Generic[P, T]):
             return client._run(method(client, *args, **given))
 
         return call
-
-
-class Blocking(_Method[P, T]):
-    """Makes a blocking method of a generator method."""
-
-    @overload
-    def __get__(self, client: None, owner: Any) -> Self: ...
-
-    @overload
-    def __get__(self, client: object, owner: Any) -> Callable[P, T]: ...
-
-    def __get__(self, client: object, owner: Any) -> Any:
-        return self if client is None else self._of(client)
-
-
-class Awaited(_Method[P, T]):
-    """Makes a coroutine method of a generator method."""
-
-    @overload
-    def __get__(self, client: None, owner: Any) -> Self: ...
-
-    @overload
-    def __get__(self, client: object, owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
-
-    def __get__(self, client: object, owner: Any) -> Any:
-        return self if client is None else self._of(client)
 
 
 class Deadline:

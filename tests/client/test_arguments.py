@@ -24,7 +24,7 @@ from kcluster.client import (
 )
 from kcluster.client.arguments import Arguments
 from kcluster.client.driver import Arrived, Lost
-from kcluster.client.running import Awaited, Blocking
+from kcluster.client.running import WaitingMethod
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ArgumentError, UsageError
@@ -73,7 +73,7 @@ def public_methods(client: type) -> dict[str, list[str]]:
         attribute = inspect.getattr_static(client, name)
         if name.startswith("_") and name != "__init__":
             continue
-        if isinstance(attribute, Blocking | Awaited):
+        if isinstance(attribute, WaitingMethod):
             method = inspect.unwrap(attribute._method)
         elif inspect.isfunction(attribute):
             method = inspect.unwrap(attribute)
