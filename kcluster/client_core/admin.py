@@ -153,7 +153,6 @@ class AdminCore:
         self, running: Running[Any], index: int, ask: Ask, now_ms: int, *, is_one: bool
     ) -> None:
         number = running.step
-        api = api_of(ask.request)
         is_any = ask.broker == ANY
         brokers = self.exchange.all_brokers() if is_any else [ask.broker]
         if self._uses_second_connection:
@@ -176,8 +175,7 @@ class AdminCore:
 
         self.exchange.ask_any(
             ask.request,
-            api.versions.high if ask.version is None else ask.version,
-            api.response,
+            api_of(ask.request).versions.high if ask.version is None else ask.version,
             done,
             now_ms=now_ms,
             timeout_ms=ask.timeout_ms,

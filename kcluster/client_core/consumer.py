@@ -357,7 +357,6 @@ class ConsumerCore:
             list(timestamps),
             list_offsets_request(timestamps, self.settings),
             LIST_OFFSETS_VERSION,
-            ListOffsetsResponse,
             done,
             now_ms=now_ms,
         )
@@ -408,7 +407,6 @@ class ConsumerCore:
             list(asked),
             fetch_request(states, max_bytes, self.exchange, self.settings),
             FETCH_VERSION,
-            FetchResponse,
             done,
             now_ms=now_ms,
             timeout_ms=self.settings.max_wait_ms + self.exchange.patience.request_ms,

@@ -328,7 +328,6 @@ class ConsumerMembership:
         self.coordination.ask(
             request,
             HEARTBEAT_VERSION,
-            ConsumerGroupHeartbeatResponse,
             answered,
             now_ms=now_ms,
             timeout_ms=settings.leave_ms

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from kcluster.client_core.exchange import Exchange, second_connection
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
 from kcluster.wire.messages.find_coordinator import (
     Coordinator,
@@ -73,7 +74,6 @@ class Coordination:
         self,
         request: Message,
         version: int,
-        response: type[Message],
         done: Callable[[Any, int], None],
         *,
         now_ms: int,
@@ -96,7 +96,7 @@ class Coordination:
             broker if overtakes else self._connection(broker),
             request,
             version,
-            response,
+            api_of(request).response,
             answered,
             now_ms=now_ms,
             timeout_ms=timeout_ms,
@@ -136,7 +136,6 @@ class Coordination:
             # Versions below 4 use `key`, later ones `coordinator_keys` (KIP-699).
             FindCoordinatorRequest(key=self.key, key_type=self._kind, coordinator_keys=[self.key]),
             FIND_COORDINATOR_VERSION,
-            FindCoordinatorResponse,
             self._found,
             now_ms=now_ms,
             brokers=map(self._connection, self.exchange.all_brokers()),

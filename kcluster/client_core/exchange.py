@@ -29,12 +29,9 @@ from kcluster.client_core.pending_requests import (
 from kcluster.client_core.topic_view import Leader, TopicView
 from kcluster.errors import ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
+from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
-from kcluster.wire.messages.metadata import (
-    MetadataRequest,
-    MetadataRequestTopic,
-    MetadataResponse,
-)
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 
 __all__ = [
     "Exchange",
@@ -137,7 +134,6 @@ class Exchange(PendingRequests):
         self,
         request: Message,
         version: int,
-        response: type[Message],
         done: Callable[[Any, int], None],
         *,
         now_ms: int,
@@ -156,6 +152,7 @@ class Exchange(PendingRequests):
         `all_brokers`."""
         left = list(self.all_brokers() if brokers is None else brokers)
         asked: list[int] = []
+        response = api_of(request).response
         until_ms = now_ms + (self.patience.request_ms if timeout_ms is None else timeout_ms)
         unanswered: dict[int, int] = {}
         """Correlation ids of the requests that may still be answered, by broker."""
@@ -196,7 +193,6 @@ class Exchange(PendingRequests):
         partitions: Sequence[TopicPartition],
         request: Message,
         version: int,
-        response: type[Message],
         done: Callable[[Any, int], None],
         *,
         now_ms: int,
@@ -206,8 +202,8 @@ class Exchange(PendingRequests):
         """Send a request to the leader of these partitions. `wait_ms`: how long the leader may wait
         on purpose before it answers."""
         self.ask(
-            broker_id, request, version, response, done, now_ms=now_ms, timeout_ms=timeout_ms,
-            on_late=self.refresh, late_ms=wait_ms, partitions=partitions,
+            broker_id, request, version, api_of(request).response, done, now_ms=now_ms,
+            timeout_ms=timeout_ms, on_late=self.refresh, late_ms=wait_ms, partitions=partitions,
         )  # fmt: skip
 
     def any_broker(self) -> int:
@@ -290,7 +286,6 @@ class Exchange(PendingRequests):
                 ),
             ),
             METADATA_VERSION,
-            MetadataResponse,
             self._described,
             now_ms=now_ms,
             brokers=self._next_to_describe(),

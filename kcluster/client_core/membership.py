@@ -58,11 +58,7 @@ from kcluster.wire.messages.join_group import (
     JoinGroupRequestProtocol,
     JoinGroupResponse,
 )
-from kcluster.wire.messages.leave_group import (
-    LeaveGroupRequest,
-    LeaveGroupResponse,
-    MemberIdentity,
-)
+from kcluster.wire.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse, MemberIdentity
 from kcluster.wire.messages.sync_group import (
     SyncGroupRequest,
     SyncGroupRequestAssignment,
@@ -246,7 +242,6 @@ class Membership:
         self,
         request: Any,
         version: int,
-        response: type[Any],
         done: Callable[[Any, int], None],
         *,
         now_ms: int,
@@ -266,13 +261,7 @@ class Membership:
                 done(answer, now_ms)
 
         self.coordination.ask(
-            request,
-            version,
-            response,
-            answered,
-            now_ms=now_ms,
-            timeout_ms=timeout_ms,
-            overtakes=overtakes,
+            request, version, answered, now_ms=now_ms, timeout_ms=timeout_ms, overtakes=overtakes
         )
 
     def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
@@ -383,7 +372,6 @@ class Membership:
                 ],
             ),
             JOIN_GROUP_VERSION,
-            JoinGroupResponse,
             self._joined,
             now_ms=now_ms,
             timeout_ms=settings.rebalance_ms + SLACK_MS,
@@ -432,7 +420,6 @@ class Membership:
                 assignments=assignments,
             ),
             SYNC_GROUP_VERSION,
-            SyncGroupResponse,
             self._synced,
             now_ms=now_ms,
             timeout_ms=self.settings.rebalance_ms + SLACK_MS,
@@ -482,7 +469,6 @@ class Membership:
                 group_instance_id=self.settings.instance_id,
             ),
             HEARTBEAT_VERSION,
-            HeartbeatResponse,
             self._stayed,
             now_ms=now_ms,
             timeout_ms=min(self.settings.session_ms // 3, self.exchange.patience.request_ms),
@@ -503,7 +489,6 @@ class Membership:
                 members=[MemberIdentity(member_id=self.member_id, reason=reason)],
             ),
             LEAVE_GROUP_VERSION,
-            LeaveGroupResponse,
             self._leave_answered,
             now_ms=now_ms,
             timeout_ms=self.settings.leave_ms,

@@ -132,7 +132,6 @@ class GroupOffsets:
         self._coordination.ask(
             fetch_request(self._coordination.key, wanted, self._membership),
             OFFSET_FETCH_VERSION,
-            of.OffsetFetchResponse,
             lambda response, now_ms: self._read(wanted, response, now_ms),
             now_ms=now_ms,
         )
@@ -164,7 +163,6 @@ class GroupOffsets:
                 ],
             ),
             OFFSET_COMMIT_VERSION,
-            oc.OffsetCommitResponse,
             lambda response, now_ms: self._committed(wanted, member, response, now_ms),
             now_ms=now_ms,
         )

@@ -430,7 +430,6 @@ class ProducerCore:
             [state.tp for state in states],
             request,
             PRODUCE_VERSION if self.transactions is None else self.transactions.produce_version,
-            ProduceResponse,
             lambda response, now_ms: self._answered(leader, states, response, now_ms),
             now_ms=now_ms,
             # Longer than the broker's own timeout, so that the broker's answer arrives in time.

@@ -48,7 +48,6 @@ class IdempotentId:
         self._exchange.ask_any(
             InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0x7FFFFFFF),
             INIT_PRODUCER_ID_VERSION,
-            InitProducerIdResponse,
             self._answered,
             now_ms=now_ms,
         )

@@ -257,8 +257,6 @@ class ProducerTransactions:
                 client_software_name="kcluster", client_software_version=__version__
             ),
             API_VERSIONS_VERSION,
-            ApiVersionsResponse,
-            lambda response: response.error_code,
             done,
             now_ms,
         )
@@ -277,8 +275,6 @@ class ProducerTransactions:
                 producer_epoch=self.current.epoch,
             ),
             INIT_PRODUCER_ID_VERSION,
-            InitProducerIdResponse,
-            lambda response: response.error_code,
             done,
             now_ms,
         )
@@ -303,10 +299,9 @@ class ProducerTransactions:
                 ],
             ),
             ADD_PARTITIONS_VERSION,
-            AddPartitionsToTxnResponse,
-            _error_of_partitions,
             done,
             now_ms,
+            _error_of_partitions,
         )
 
     def _ask_to_add_group(self, now_ms: int) -> None:
@@ -326,8 +321,6 @@ class ProducerTransactions:
                 group_id=group,
             ),
             ADD_OFFSETS_VERSION,
-            AddOffsetsToTxnResponse,
-            lambda response: response.error_code,
             done,
             now_ms,
         )
@@ -352,8 +345,6 @@ class ProducerTransactions:
                 committed=commits,
             ),
             5 if self._protocol == 2 else 4,
-            EndTxnResponse,
-            lambda response: response.error_code,
             done,
             now_ms,
         )
@@ -362,10 +353,9 @@ class ProducerTransactions:
         self,
         request: Message,
         version: int,
-        response: type[Message],
-        error_of: Callable[[Any], int],
         done: Callable[[Any], None],
         now_ms: int,
+        error_of: Callable[[Any], int] = lambda response: response.error_code,
     ) -> None:
         """Send a request to the coordinator, and call `done(response)` if it succeeds."""
         self._is_asking = True
@@ -382,7 +372,7 @@ class ProducerTransactions:
                     done(answer)
             self._pump(now_ms)
 
-        self._coordination.ask(request, version, response, answered, now_ms=now_ms)
+        self._coordination.ask(request, version, answered, now_ms=now_ms)
 
     # --- errors
 

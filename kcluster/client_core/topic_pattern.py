@@ -31,9 +31,7 @@ class TopicPattern:
 
     def list_topics(self, now_ms: int) -> None:
         request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
-        self._exchange.ask_any(
-            request, METADATA_VERSION, MetadataResponse, self._listed, now_ms=now_ms
-        )
+        self._exchange.ask_any(request, METADATA_VERSION, self._listed, now_ms=now_ms)
 
     def forget_deleted(self, in_use: Collection[str] = ()) -> None:
         """Have the exchange forget the topics that do not exist, except for these."""

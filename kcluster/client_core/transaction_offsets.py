@@ -128,7 +128,6 @@ class TransactionOffsets:
                 ],
             ),
             self.version,
-            TxnOffsetCommitResponse,
             answered,
             now_ms=now_ms,
         )

@@ -186,9 +186,7 @@ def test_another_broker_is_asked_when_one_does_not_answer_soon() -> None:
 def test_a_question_has_failed_when_no_broker_has_answered_in_time() -> None:
     exchange = Exchange([1, 2, 3], Patience(request_ms=1_200, another_ms=500))
     answers: list[tuple[Any, int]] = []
-    exchange.ask_any(
-        MetadataRequest(), 12, MetadataResponse, lambda *answer: answers.append(answer), now_ms=0
-    )
+    exchange.ask_any(MetadataRequest(), 12, lambda *answer: answers.append(answer), now_ms=0)
     while not answers:
         now_ms = exchange.next_deadline()
         assert now_ms is not None
@@ -201,9 +199,7 @@ def test_a_question_has_failed_when_no_broker_has_answered_in_time() -> None:
 def test_a_lost_connection_leaves_the_question_to_the_other_brokers() -> None:
     exchange = Exchange([1, 2, 3])
     answers: list[Any] = []
-    exchange.ask_any(
-        MetadataRequest(), 12, MetadataResponse, lambda answer, _: answers.append(answer), now_ms=0
-    )
+    exchange.ask_any(MetadataRequest(), 12, lambda answer, _: answers.append(answer), now_ms=0)
     exchange.tick(500)
     exchange.lost(2, 510)
     assert sent_to(exchange) == [1, 2, 3]
