@@ -20,7 +20,8 @@ time, sends their requests and gives them the responses.
     membership      joining a group and staying in it, with the classic protocol, in which
                     `group_leader` and `assignors` assign the partitions;
                     `consumer_membership` does it with the protocol of KIP-848.
-                    Both find the coordinator with `coordination`, as transactions do
+                    `member` has the base class of both. They find the coordinator with
+                    `coordination`, as transactions do
     admin           runs the operations of `operations`, `group_operations` and
                     `transaction_operations`; see also `results`
 

@@ -31,12 +31,12 @@ Sources: KIP-848, KIP-1082 (the member chooses its id).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
 from kcluster.client_core.coordination import NOT_YET, Coordination
-from kcluster.client_core.member import MembershipSettings, Owner, Presence, State
+from kcluster.client_core.member import Member, MembershipSettings, Owner, State
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicId, TopicPartition
+from kcluster.model import TopicId, TopicPartition, by_topic
 from kcluster.wire.messages.consumer_group_heartbeat import (
     Assignment,
     ConsumerGroupHeartbeatRequest,
@@ -66,8 +66,9 @@ FENCED: Final = frozenset(
 deleted, or has gone back to the classic protocol; Java's consumer does not join again then."""
 
 
-class ConsumerMembership:
-    """A group member. It has the same methods as `Membership`, which uses the classic protocol."""
+class ConsumerMembership(Member):
+    """A group member that uses the consumer protocol. It calls `_enter` only when it joins or
+    leaves, so a heartbeat that is in flight during other changes of state still counts."""
 
     def __init__(
         self,
@@ -78,19 +79,9 @@ class ConsumerMembership:
         member_id: str = "",
     ) -> None:
         """`member_id`: a unique id, which this member keeps when it joins again."""
-        self.settings = settings or MembershipSettings()
-        self.coordination = coordination
-        self.exchange = coordination.exchange
-        self.topics = sorted(topics)
-        self.state = State.OUT
+        super().__init__(coordination, topics, owner, settings)
         self.member_id = member_id
         self.generation = JOINS
-        self.owned: set[TopicPartition] = set()
-        """The partitions of this member, including those that it is giving up."""
-        self.problem: ApiError | None = None
-        """The permanent error that ended the membership, if any."""
-        self.presence = Presence()
-        self._owner = owner
         self._assignment: Assignment | None = None
         """The last assignment of the coordinator; None once it has been carried out."""
         self._says_all = True
@@ -98,21 +89,8 @@ class ConsumerMembership:
         self._says_owned = False
         """The next heartbeat has the owned partitions, because they have changed."""
         self._heartbeat_ms = HEARTBEAT_MS
-        self._is_asking = False
-        self._at_ms: int | None = None
-        """When the next heartbeat is due."""
-        self._leaves = False
-        self._leave_by_ms = 0
-        self._round = 0
-        """Rises when this member joins or leaves. Responses to earlier requests are ignored."""
-        coordination.on_found = self.pump
 
     # --- called by the owner
-
-    def join(self, now_ms: int) -> None:
-        assert self.state is State.OUT, self.state
-        self._begin(now_ms)
-        self.pump(now_ms)
 
     def subscribe(self, topics: list[str], now_ms: int) -> None:
         """Read these topics from now on. The next heartbeat tells the coordinator of a change."""
@@ -120,26 +98,6 @@ class ConsumerMembership:
             self.topics, self._says_all = sorted(topics), True
             if self.state is State.STABLE:
                 self._at_ms = now_ms
-
-    def leave(self, now_ms: int) -> None:
-        """Give up all partitions and leave the group. The state is OUT when the coordinator has
-        answered, or when `leave_ms` have passed since this call."""
-        if self._leaves or self.state is State.OUT:
-            return
-        self._leaves = True
-        self._leave_by_ms = now_ms + self.settings.leave_ms
-        if self.state is State.AWAY:
-            self._left(now_ms)
-        elif self.state is not State.GIVING_UP:
-            self._give_up(sorted(self.owned), now_ms)
-
-    def runs(self, now_ms: int) -> None:
-        """The client runs now. After a standstill, this asks the coordinator whether it is still a
-        member; see `Presence`."""
-        # The coordinator does not say how long a session is. It is at least three heartbeats.
-        has_stood_still = self.presence.runs(now_ms, 2 * self._heartbeat_ms)
-        if has_stood_still and self.state in (State.STABLE, State.GIVING_UP):
-            self._at_ms = now_ms
 
     def go_away(self, now_ms: int) -> None:
         """Lose all partitions and leave the group until `come_back` is called. As in Java's client,
@@ -149,14 +107,8 @@ class ConsumerMembership:
         is_unknown = self.generation == JOINS and not self._is_asking
         self.state, self.generation = State.LEAVING, self._leave_epoch
         if self.coordination.is_known and not is_unknown:
-            self._ask(now_ms)
+            self._send_heartbeat(now_ms)
         self._be_out(State.AWAY, now_ms)
-
-    def come_back(self, now_ms: int) -> None:
-        """Join again after `go_away`."""
-        if self.state is State.AWAY:
-            self._begin(now_ms)
-            self.pump(now_ms)
 
     def refused(self, code: ErrorCode, now_ms: int) -> None:
         """A commit of this epoch was refused with this error."""
@@ -165,15 +117,7 @@ class ConsumerMembership:
         elif self.state in (State.STABLE, State.GIVING_UP):
             self._refused(code, None, now_ms)
 
-    def next_deadline(self) -> int | None:
-        """When to call `pump`. None while this waits for a response or for the coordinator."""
-        at_ms = None if self._is_asking or not self.coordination.is_known else self._at_ms
-        if self.state is State.LEAVING:
-            return self._leave_by_ms if at_ms is None else min(at_ms, self._leave_by_ms)
-        return at_ms
-
     def pump(self, now_ms: int) -> None:
-        """Take the steps that are due."""
         self.runs(now_ms)
         if self.state is State.OUT:
             return
@@ -190,42 +134,30 @@ class ConsumerMembership:
         if not self.coordination.is_known:
             self.coordination.find(now_ms)
             return
-        self._ask(now_ms)
+        self._send_heartbeat(now_ms)
+
+    def _absence_ms(self) -> int:
+        # The coordinator does not say how long a session is. It is at least three heartbeats.
+        return 2 * self._heartbeat_ms
 
     # --- state changes
 
-    def _begin(self, now_ms: int) -> None:
-        self.state, self.generation = State.JOINING, JOINS
-        self._assignment = None
-        self._says_all = True
-        self._is_asking = False
-        self._round += 1
-        self._at_ms = now_ms
+    def _join(self, now_ms: int) -> None:
+        self.generation, self._assignment, self._says_all = JOINS, None, True
+        super()._join(now_ms)
 
-    def _give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        """Have the owner give up these partitions, then take the new ones, or leave."""
+    def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self.state = State.GIVING_UP
-        began = self._round
+        self._give_up(partitions, now_ms)
 
-        def given_up(now_ms: int) -> None:
-            self.owned.difference_update(partitions)
-            if self._round != began:
-                return
-            if self._leaves and self.owned:
-                # `leave` was called while some partitions were given up: now give up the others.
-                self._give_up(sorted(self.owned), now_ms)
-            elif self._leaves:
-                self._begin_to_leave(now_ms)
-            else:
-                self.state = State.STABLE
-                self._says_owned = True
-                self._at_ms = now_ms
-                self.pump(now_ms)
-
-        if partitions:
-            self._owner.revoke(partitions, now_ms, given_up)
-        else:
-            given_up(now_ms)
+    def _given_up(self, now_ms: int) -> None:
+        if self._leaves:
+            self._begin_to_leave(now_ms)
+            return
+        self.state = State.STABLE
+        self._says_owned = True
+        self._at_ms = now_ms
+        self.pump(now_ms)
 
     @property
     def _leave_epoch(self) -> int:
@@ -235,10 +167,8 @@ class ConsumerMembership:
         if self.generation == JOINS and not self._is_asking:
             self._left(now_ms)  # The coordinator does not know this member yet.
             return
-        self.state, self.generation = State.LEAVING, self._leave_epoch
-        self._is_asking = False
-        self._round += 1
-        self._at_ms = now_ms
+        self.generation = self._leave_epoch
+        self._enter(State.LEAVING, now_ms)
         self.pump(now_ms)
 
     def _reconcile(self, now_ms: int) -> None:
@@ -251,7 +181,7 @@ class ConsumerMembership:
             if wanted == self.owned:
                 return
         if removed := sorted(self.owned - wanted):
-            self._give_up(removed, now_ms)
+            self._begin_to_give_up(removed, now_ms)
             return
         if is_whole:
             self._assignment = None
@@ -275,34 +205,20 @@ class ConsumerMembership:
                 found.update(TopicPartition(name, index) for index in topic.partitions)
         return found, is_whole
 
-    def _lose(self, now_ms: int) -> None:
-        if self.owned:
-            partitions = sorted(self.owned)
-            self.owned.clear()
-            self._owner.lost(partitions, now_ms)
-
-    def _end(self, problem: ApiError, now_ms: int) -> None:
-        self.problem = problem
-        self._left(now_ms)
-
     def _left(self, now_ms: int) -> None:
         self._be_out(State.OUT, now_ms)
 
     def _be_out(self, state: State, now_ms: int) -> None:
-        self._round += 1
-        self.state, self.generation, self._at_ms = state, JOINS, None
-        self._is_asking = self._leaves = False
-        self._assignment = None
+        self._enter(state, None)
+        self.generation, self._assignment, self._leaves = JOINS, None, False
         self._lose(now_ms)
 
     # --- heartbeats
 
-    def _ask(self, now_ms: int) -> None:
-        self._is_asking = True
+    def _send_heartbeat(self, now_ms: int) -> None:
         self._at_ms = now_ms + self._heartbeat_ms
         says_all, says_owned = self._says_all, self._says_all or self._says_owned
         self._says_all = self._says_owned = False
-        began, asked_ms = self._round, now_ms
         settings = self.settings
         is_leaving = self.state is State.LEAVING
         request = ConsumerGroupHeartbeatRequest(
@@ -317,33 +233,15 @@ class ConsumerMembership:
             request.server_assignor = settings.server_assignor
         if says_owned and not is_leaving:
             request.topic_partitions = self._by_id(self.owned)
-
-        def answered(answer: Any, now_ms: int) -> None:
-            if self._round == began:
-                self._is_asking = False
-                if answer is not None and not answer.error_code:
-                    self.presence.confirmed(asked_ms)
-                self._answered(answer, now_ms)
-
-        self.coordination.ask(
-            request,
-            HEARTBEAT_VERSION,
-            answered,
-            now_ms=now_ms,
-            timeout_ms=settings.leave_ms
-            if is_leaving
-            else min(settings.session_ms // 3, self.exchange.patience.request_ms),
-        )
+        timeout_ms = settings.leave_ms if is_leaving else None
+        self._ask(request, HEARTBEAT_VERSION, self._answered, now_ms, timeout_ms)
 
     def _by_id(self, partitions: Iterable[TopicPartition]) -> list[TopicPartitions]:
-        topics: dict[str, list[int]] = {}
-        for tp in sorted(partitions):
-            topics.setdefault(tp.topic, []).append(tp.partition)
         return [
             TopicPartitions(
                 topic_id=TopicId(self.exchange.topics[name].topic_id), partitions=indexes
             )
-            for name, indexes in topics.items()
+            for name, indexes in by_topic(partitions).items()
         ]
 
     def _answered(self, response: ConsumerGroupHeartbeatResponse | None, now_ms: int) -> None:
@@ -378,8 +276,7 @@ class ConsumerMembership:
             if self._leaves:
                 self._left(now_ms)
             else:
-                self._begin(now_ms)
-                self.pump(now_ms)
+                self._join(now_ms)
         elif code in NOT_YET:
             self.coordination.refused(code, now_ms)
             self._says_all = True

@@ -1,4 +1,5 @@
-"""What the members of both group protocols have in common: settings, states and the owner.
+"""What the members of both group protocols have in common: settings, states, the owner, and the
+base class `Member`.
 
 `Membership` uses the classic protocol, and `ConsumerMembership` the consumer protocol (KIP-848).
 """
@@ -6,13 +7,18 @@
 from __future__ import annotations
 
 import enum
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from kcluster.client_core.assignors import ASSIGNORS, COOPERATIVE_STICKY, RANGE
-from kcluster.errors import UsageError
+from kcluster.errors import ApiError, UsageError
 from kcluster.model import TopicPartition
+
+if TYPE_CHECKING:
+    from kcluster.client_core.coordination import Coordination
+    from kcluster.wire.message import Message
 
 CLASSIC: Final = "classic"
 CONSUMER: Final = "consumer"
@@ -126,3 +132,162 @@ class Owner(Protocol):
     def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         """Stop reading these partitions, and commit nothing: other members may have them."""
         ...
+
+
+class Member(ABC):
+    """A member of a group: how it joins, gives up or loses partitions, and leaves. A subclass has
+    the requests of its protocol, and its module describes the states."""
+
+    def __init__(
+        self,
+        coordination: Coordination,
+        topics: list[str],
+        owner: Owner,
+        settings: MembershipSettings | None,
+    ) -> None:
+        self.settings = settings or MembershipSettings()
+        self.coordination = coordination
+        self.exchange = coordination.exchange
+        self.topics = sorted(topics)
+        self.state = State.OUT
+        self.owned: set[TopicPartition] = set()
+        """The partitions of this member, including those that it is giving up."""
+        self.problem: ApiError | None = None
+        """The permanent error that ended the membership, if any."""
+        self.presence = Presence()
+        self._owner = owner
+        self._is_asking = False
+        """A request is in flight."""
+        self._at_ms: int | None = None
+        """When the next step is due, such as a heartbeat or a retry."""
+        self._leaves = False
+        self._leave_by_ms = 0
+        self._round = 0
+        """Rises with each call of `_enter`. Responses to earlier requests are ignored."""
+        coordination.on_found = self.pump
+
+    # --- called by the owner
+
+    def join(self, now_ms: int) -> None:
+        assert self.state is State.OUT, self.state
+        self._join(now_ms)
+
+    def come_back(self, now_ms: int) -> None:
+        """Join again after `go_away`."""
+        if self.state is State.AWAY:
+            self._join(now_ms)
+
+    def leave(self, now_ms: int) -> None:
+        """Give up all partitions and leave the group. The state is OUT when the coordinator has
+        answered, or when `leave_ms` have passed since this call."""
+        if self._leaves or self.state is State.OUT:
+            return
+        self._leaves = True
+        self._leave_by_ms = now_ms + self.settings.leave_ms
+        if self.state is State.AWAY:
+            self._left(now_ms)
+        elif self.state is not State.GIVING_UP:  # Otherwise `given_up` continues with leaving.
+            self._begin_to_give_up(sorted(self.owned), now_ms)
+
+    def runs(self, now_ms: int) -> None:
+        """The client runs now. After a standstill, this asks the coordinator whether it is still a
+        member; see `Presence`."""
+        has_stood_still = self.presence.runs(now_ms, self._absence_ms())
+        if has_stood_still and self.state in (State.STABLE, State.GIVING_UP):
+            self._at_ms = now_ms
+
+    def next_deadline(self) -> int | None:
+        """When to call `pump`. None while this waits for a response or for the coordinator."""
+        at_ms = None if self._is_asking or not self.coordination.is_known else self._at_ms
+        if self.state is State.LEAVING:
+            return self._leave_by_ms if at_ms is None else min(at_ms, self._leave_by_ms)
+        return at_ms
+
+    # --- for each protocol to define
+
+    @abstractmethod
+    def pump(self, now_ms: int) -> None:
+        """Take the steps that are due."""
+
+    @abstractmethod
+    def _absence_ms(self) -> int:
+        """The shortest standstill after which the coordinator may have removed this member."""
+
+    @abstractmethod
+    def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        """Change the state to GIVING_UP, and call `_give_up`."""
+
+    @abstractmethod
+    def _given_up(self, now_ms: int) -> None:
+        """The owner has given up the partitions: all of them if this member leaves."""
+
+    @abstractmethod
+    def _left(self, now_ms: int) -> None:
+        """Lose the remaining partitions, and change the state to OUT."""
+
+    # --- state changes
+
+    def _enter(self, state: State, at_ms: int | None) -> None:
+        self.state, self._at_ms = state, at_ms
+        self._is_asking = False
+        self._round += 1
+
+    def _join(self, now_ms: int) -> None:
+        self._enter(State.JOINING, now_ms)
+        self.pump(now_ms)
+
+    def _give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        """Have the owner give up these partitions, then call `_given_up`."""
+        began = self._round
+
+        def given_up(now_ms: int) -> None:
+            self.owned.difference_update(partitions)
+            if self._round != began:
+                return
+            if self._leaves and self.owned:
+                # `leave` was called while some partitions were given up: now give up the others.
+                self._give_up(sorted(self.owned), now_ms)
+            else:
+                self._given_up(now_ms)
+
+        if partitions:
+            self._owner.revoke(partitions, now_ms, given_up)
+        else:
+            given_up(now_ms)
+
+    def _lose(self, now_ms: int) -> None:
+        if self.owned:
+            partitions = sorted(self.owned)
+            self.owned.clear()
+            self._owner.lost(partitions, now_ms)
+
+    def _end(self, problem: ApiError, now_ms: int) -> None:
+        self.problem = problem
+        self._left(now_ms)
+
+    def _ask(
+        self,
+        request: Message,
+        version: int,
+        done: Callable[[Any, int], None],
+        now_ms: int,
+        timeout_ms: int | None = None,
+        overtakes: bool = False,
+    ) -> None:
+        """Send a request to the coordinator. Its response is ignored after a call of `_enter`.
+        `timeout_ms`: None for that of a heartbeat."""
+        self._is_asking = True
+        began, asked_ms = self._round, now_ms
+        if timeout_ms is None:
+            timeout_ms = min(self.settings.session_ms // 3, self.exchange.patience.request_ms)
+
+        def answered(answer: Any, now_ms: int) -> None:
+            if self._round == began:
+                self._is_asking = False
+                if answer is not None and not answer.error_code:
+                    self.presence.confirmed(asked_ms)
+                done(answer, now_ms)
+
+        self.coordination.ask(
+            request, version, answered, now_ms=now_ms, timeout_ms=timeout_ms, overtakes=overtakes
+        )

@@ -36,14 +36,7 @@ from typing import Any, Final
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, NO_GENERATION, RANGE, user_data
 from kcluster.client_core.coordination import NOT_YET, Coordination
 from kcluster.client_core.group_leader import GroupLeader
-from kcluster.client_core.member import (
-    CLASSIC,
-    CONSUMER,
-    MembershipSettings,
-    Owner,
-    Presence,
-    State,
-)
+from kcluster.client_core.member import CLASSIC, CONSUMER, Member, MembershipSettings, Owner, State
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import (
@@ -52,6 +45,7 @@ from kcluster.wire.consumer_protocol import (
     decode_assignment,
     encode_subscription,
 )
+from kcluster.wire.message import Message
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kcluster.wire.messages.join_group import (
     JoinGroupRequest,
@@ -76,7 +70,9 @@ SLACK_MS: Final = 5_000
 """How much longer than the rebalance timeout a response to JoinGroup or SyncGroup may take."""
 
 
-class Membership:
+class Membership(Member):
+    """A group member that uses the classic protocol."""
+
     def __init__(
         self,
         coordination: Coordination,
@@ -84,50 +80,26 @@ class Membership:
         owner: Owner,
         settings: MembershipSettings | None = None,
     ) -> None:
-        self.settings = settings or MembershipSettings()
-        self.coordination = coordination
-        self.exchange = coordination.exchange
-        self.topics = sorted(topics)
+        super().__init__(coordination, topics, owner, settings)
         self._joined_with = self.topics
         """The topics in the last JoinGroup request."""
-        self.state = State.OUT
         self.member_id = ""
         self.generation = NO_GENERATION
         self.is_leader = False
-        self.owned: set[TopicPartition] = set()
-        """The partitions of this member, including those that it is giving up."""
-        self.problem: ApiError | None = None
-        """The permanent error that ended the membership, if any."""
-        self.presence = Presence()
-        self._owner = owner
-        self._is_asking = False
-        """A request is in flight."""
         self._asked: int | None = None
-        """The broker that got the last request."""
+        """The broker that got the last JoinGroup or SyncGroup request."""
         self._check_at_ms = 0
         """When to look up the coordinator again, if JoinGroup or SyncGroup has no response yet."""
-        self._at_ms: int | None = None
-        """When the next step is due: a retry, a heartbeat, or the end of waiting for Metadata."""
-        self._leaves = False
         self._overtakes = False
         """LeaveGroup must not wait behind the response of an earlier request."""
-        self._leave_by_ms = 0
-        self._round = 0
-        """Rises with every change of state. Responses to earlier requests are ignored."""
-        self._join: JoinGroupResponse | None = None
+        self._join_response: JoinGroupResponse | None = None
         self._leader = GroupLeader(self.exchange, self.settings)
-        coordination.on_found = self.pump
 
     @property
     def is_cooperative(self) -> bool:
         return self.settings.assignor == COOPERATIVE_STICKY
 
     # --- called by the owner
-
-    def join(self, now_ms: int) -> None:
-        assert self.state is State.OUT, self.state
-        self._enter(State.JOINING, now_ms)
-        self.pump(now_ms)
 
     def subscribe(self, topics: list[str], now_ms: int) -> None:
         """Read these topics from now on. A change starts a rebalance, in place of a heartbeat."""
@@ -136,25 +108,9 @@ class Membership:
             self._at_ms = now_ms
 
     def leave(self, now_ms: int) -> None:
-        """Give up all partitions and leave the group. The state is OUT when the coordinator has
-        answered, or when `leave_ms` have passed since this call."""
-        if self._leaves or self.state is State.OUT:
-            return
-        self._leaves, self._overtakes = True, self._waits_for_others
-        self._leave_by_ms = now_ms + self.settings.leave_ms
-        if self.state is State.AWAY:
-            self._left(now_ms)
-        elif self.state is not State.GIVING_UP:  # Otherwise `given_up` continues with leaving.
-            self._begin_to_give_up(sorted(self.owned), now_ms)
-
-    def runs(self, now_ms: int) -> None:
-        """The client runs now. After a standstill, this asks the coordinator whether it is still a
-        member; see `Presence`."""
-        # The last heartbeat may have been sent `heartbeat_ms` before the client last ran.
-        absence_ms = self.settings.session_ms - self.settings.heartbeat_ms
-        has_stood_still = self.presence.runs(now_ms, absence_ms)
-        if has_stood_still and self.state in (State.STABLE, State.GIVING_UP):
-            self._at_ms = now_ms
+        if not self._leaves:
+            self._overtakes = self._waits_for_others
+        super().leave(now_ms)
 
     def go_away(self, now_ms: int) -> None:
         """Lose all partitions and leave the group until `come_back` is called. As in Java's client,
@@ -168,30 +124,19 @@ class Membership:
         self._lose(now_ms)
         self._enter(State.AWAY, None)
 
-    def come_back(self, now_ms: int) -> None:
-        """Join again after `go_away`."""
-        if self.state is State.AWAY:
-            self._enter(State.JOINING, now_ms)
-            self.pump(now_ms)
-
     def refused(self, code: ErrorCode, now_ms: int) -> None:
         """A commit of this generation was refused with this error."""
         if self.state in (State.STABLE, State.GIVING_UP):
             self._refused(code, now_ms)
 
     def next_deadline(self) -> int | None:
-        """When to call `pump`. None while this waits for the coordinator."""
-        at_ms = None
         if self._waits_for_others:
-            at_ms = self._check_at_ms
-        elif not self._is_asking and (self.coordination.is_known or self.state is State.ASSIGNING):
-            at_ms = self._at_ms
-        if self.state is State.LEAVING:
-            return self._leave_by_ms if at_ms is None else min(at_ms, self._leave_by_ms)
-        return at_ms
+            return self._check_at_ms
+        if self.state is State.ASSIGNING:
+            return self._at_ms  # The wait for Metadata ends, whether or not there is a coordinator.
+        return super().next_deadline()
 
     def pump(self, now_ms: int) -> None:
-        """Take the steps that are due."""
         self.runs(now_ms)
         if self.coordination.problem is not None and self.state is not State.OUT:
             self._end(self.coordination.problem, now_ms)
@@ -231,78 +176,34 @@ class Membership:
         which may take as long as `rebalance_ms`."""
         return self._is_asking and self.state in (State.JOINING, State.SYNCING)
 
-    # --- state changes
+    def _absence_ms(self) -> int:
+        # The last heartbeat may have been sent `heartbeat_ms` before the client last ran.
+        return self.settings.session_ms - self.settings.heartbeat_ms
 
-    def _enter(self, state: State, at_ms: int | None) -> None:
-        self.state, self._at_ms = state, at_ms
-        self._is_asking = False
-        self._round += 1
-
-    def _ask(
-        self,
-        request: Any,
-        version: int,
-        done: Callable[[Any, int], None],
-        *,
-        now_ms: int,
-        timeout_ms: int,
-        overtakes: bool = False,
+    def _ask_and_wait(
+        self, request: Message, version: int, done: Callable[[Any, int], None], now_ms: int
     ) -> None:
-        """Send a request to the coordinator. Its response is ignored if the state has changed."""
-        self._is_asking, self._asked = True, self.coordination.broker
+        """Send JoinGroup or SyncGroup, whose response waits for the other members."""
+        self._asked = self.coordination.broker
         self._check_at_ms = now_ms + self.exchange.patience.request_ms
-        began, asked_ms = self._round, now_ms
+        self._ask(request, version, done, now_ms, self.settings.rebalance_ms + SLACK_MS)
 
-        def answered(answer: Any, now_ms: int) -> None:
-            if self._round == began:
-                self._is_asking = False
-                if answer is not None and not answer.error_code:
-                    self.presence.confirmed(asked_ms)
-                done(answer, now_ms)
-
-        self.coordination.ask(
-            request, version, answered, now_ms=now_ms, timeout_ms=timeout_ms, overtakes=overtakes
-        )
+    # --- state changes
 
     def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self._enter(State.GIVING_UP, now_ms + self.settings.heartbeat_ms)
         self._give_up(partitions, now_ms)
 
-    def _give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        """Have the owner give up these partitions, then join or leave."""
-        began = self._round
-
-        def given_up(now_ms: int) -> None:
-            self.owned.difference_update(partitions)
-            if self._round != began:
-                return
-            if self._leaves and self.owned:
-                # `leave` was called while some partitions were given up: now give up the others.
-                self._give_up(sorted(self.owned), now_ms)
-                return
-            if self._leaves:
-                self._enter(State.LEAVING, now_ms)
-                if not self.member_id or self.settings.instance_id is not None:
-                    # A static member sends no LeaveGroup, so that it keeps its partitions if it
-                    # comes back before its session ends (KIP-345).
-                    self._left(now_ms)
-            else:
-                self._enter(State.JOINING, now_ms)
-            self.pump(now_ms)
-
-        if partitions:
-            self._owner.revoke(partitions, now_ms, given_up)
-        else:
-            given_up(now_ms)
+    def _given_up(self, now_ms: int) -> None:
+        self._enter(State.LEAVING if self._leaves else State.JOINING, now_ms)
+        if self._leaves and (not self.member_id or self.settings.instance_id is not None):
+            # A static member sends no LeaveGroup, so that it keeps its partitions if it comes back
+            # before its session ends (KIP-345).
+            self._left(now_ms)
+        self.pump(now_ms)
 
     def _rejoin(self, now_ms: int) -> None:
         self._begin_to_give_up([] if self.is_cooperative else sorted(self.owned), now_ms)
-
-    def _lose(self, now_ms: int) -> None:
-        if self.owned:
-            partitions = sorted(self.owned)
-            self.owned.clear()
-            self._owner.lost(partitions, now_ms)
 
     def _refused(self, code: ErrorCode, now_ms: int) -> None:
         """Handle an error that any request of a member can get."""
@@ -330,10 +231,6 @@ class Membership:
         else:
             self._end(ApiError(code, f"{self.coordination.name}: {code.name}"), now_ms)
 
-    def _end(self, problem: ApiError, now_ms: int) -> None:
-        self.problem = problem
-        self._left(now_ms)
-
     def _left(self, now_ms: int) -> None:
         self.member_id, self.generation = "", NO_GENERATION
         self._lose(now_ms)
@@ -348,34 +245,21 @@ class Membership:
         # takes the first one that all its members support.
         assignors = [COOPERATIVE_STICKY] if self.is_cooperative else [RANGE, COOPERATIVE_STICKY]
         owned, self._joined_with = sorted(self.owned), self.topics
-        self._ask(
-            JoinGroupRequest(
-                group_id=self.coordination.key,
-                session_timeout_ms=settings.session_ms,
-                rebalance_timeout_ms=settings.rebalance_ms,
-                member_id=self.member_id,
-                group_instance_id=settings.instance_id,
-                protocol_type=PROTOCOL_TYPE,
-                protocols=[
-                    JoinGroupRequestProtocol(
-                        name=name,
-                        metadata=encode_subscription(
-                            Subscription(
-                                self.topics,
-                                owned,
-                                self.generation,
-                                user_data(name, self.generation),
-                            )
-                        ),
-                    )
-                    for name in assignors
-                ],
-            ),
-            JOIN_GROUP_VERSION,
-            self._joined,
-            now_ms=now_ms,
-            timeout_ms=settings.rebalance_ms + SLACK_MS,
+        protocols = []
+        for name in assignors:
+            data = user_data(name, self.generation)
+            metadata = encode_subscription(Subscription(self.topics, owned, self.generation, data))
+            protocols.append(JoinGroupRequestProtocol(name=name, metadata=metadata))
+        request = JoinGroupRequest(
+            group_id=self.coordination.key,
+            session_timeout_ms=settings.session_ms,
+            rebalance_timeout_ms=settings.rebalance_ms,
+            member_id=self.member_id,
+            group_instance_id=settings.instance_id,
+            protocol_type=PROTOCOL_TYPE,
+            protocols=protocols,
         )
+        self._ask_and_wait(request, JOIN_GROUP_VERSION, self._joined, now_ms)
 
     def _joined(self, response: JoinGroupResponse | None, now_ms: int) -> None:
         if response is None:
@@ -384,15 +268,14 @@ class Membership:
         code = ErrorCode(response.error_code)
         if code is ErrorCode.MEMBER_ID_REQUIRED:
             self.member_id = response.member_id
-            self._enter(State.JOINING, now_ms)
-            self.pump(now_ms)
+            self._join(now_ms)
         elif code:
             self._refused(code, now_ms)
             self.pump(now_ms)
         else:
             self.member_id, self.generation = response.member_id, response.generation_id
             self.is_leader = response.leader == response.member_id
-            self._join = response
+            self._join_response = response
             if self.is_leader:
                 self._enter(State.ASSIGNING, self._leader.begin(response, now_ms))
             else:
@@ -401,29 +284,23 @@ class Membership:
     # --- syncing
 
     def _sync(self, assignments: list[SyncGroupRequestAssignment], now_ms: int) -> None:
-        response = self._join
+        response = self._join_response
         assert response is not None
         self._enter(State.SYNCING, None)
         if not self.coordination.is_known:
             # The next coordinator may not know this generation, so join again.
-            self._enter(State.JOINING, now_ms)
-            self.pump(now_ms)
+            self._join(now_ms)
             return
-        self._ask(
-            SyncGroupRequest(
-                group_id=self.coordination.key,
-                generation_id=self.generation,
-                member_id=self.member_id,
-                group_instance_id=self.settings.instance_id,
-                protocol_type=PROTOCOL_TYPE,
-                protocol_name=response.protocol_name,
-                assignments=assignments,
-            ),
-            SYNC_GROUP_VERSION,
-            self._synced,
-            now_ms=now_ms,
-            timeout_ms=self.settings.rebalance_ms + SLACK_MS,
+        request = SyncGroupRequest(
+            group_id=self.coordination.key,
+            generation_id=self.generation,
+            member_id=self.member_id,
+            group_instance_id=self.settings.instance_id,
+            protocol_type=PROTOCOL_TYPE,
+            protocol_name=response.protocol_name,
+            assignments=assignments,
         )
+        self._ask_and_wait(request, SYNC_GROUP_VERSION, self._synced, now_ms)
 
     def _synced(self, response: SyncGroupResponse | None, now_ms: int) -> None:
         if response is None:
@@ -461,18 +338,13 @@ class Membership:
 
     def _ask_to_stay(self, now_ms: int) -> None:
         self._at_ms = now_ms + self.settings.heartbeat_ms
-        self._ask(
-            HeartbeatRequest(
-                group_id=self.coordination.key,
-                generation_id=self.generation,
-                member_id=self.member_id,
-                group_instance_id=self.settings.instance_id,
-            ),
-            HEARTBEAT_VERSION,
-            self._stayed,
-            now_ms=now_ms,
-            timeout_ms=min(self.settings.session_ms // 3, self.exchange.patience.request_ms),
+        request = HeartbeatRequest(
+            group_id=self.coordination.key,
+            generation_id=self.generation,
+            member_id=self.member_id,
+            group_instance_id=self.settings.instance_id,
         )
+        self._ask(request, HEARTBEAT_VERSION, self._stayed, now_ms)
 
     def _stayed(self, response: HeartbeatResponse | None, now_ms: int) -> None:
         if response is None:
@@ -483,14 +355,12 @@ class Membership:
             self.pump(now_ms)
 
     def _ask_to_leave(self, reason: str, now_ms: int) -> None:
+        members = [MemberIdentity(member_id=self.member_id, reason=reason)]
         self._ask(
-            LeaveGroupRequest(
-                group_id=self.coordination.key,
-                members=[MemberIdentity(member_id=self.member_id, reason=reason)],
-            ),
+            LeaveGroupRequest(group_id=self.coordination.key, members=members),
             LEAVE_GROUP_VERSION,
             self._leave_answered,
-            now_ms=now_ms,
+            now_ms,
             timeout_ms=self.settings.leave_ms,
             overtakes=self._overtakes,
         )
