@@ -9,19 +9,14 @@ its producer fenced (TXN-5). When a client fails, its successor ends what was le
 from __future__ import annotations
 
 import random
-import threading
 import time
 from dataclasses import replace
 from typing import Final
 
-from kcluster.chaos.client_thread import ClientThread
-from kcluster.chaos.ledger import OK, UNKNOWN, Meter, Stream
-from kcluster.chaos.reach import Reach
+from kcluster.chaos.ledger import OK, UNKNOWN
 from kcluster.chaos.transaction_judge import ABORTED, History
-from kcluster.chaos.workload import Workload
-from kcluster.chaos.writer import AGAIN_S, BROKEN, BURST
+from kcluster.chaos.writer import AGAIN_S, BROKEN, BURST, WriterThread
 from kcluster.client.producer import Producer
-from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ApiError, ProducerFailed
 
 ABORTS: Final = 0.2
@@ -39,41 +34,14 @@ class _Abort(Exception):
     """Aborts a transaction on purpose."""
 
 
-class TransactionWriter(ClientThread):
-    """Writes transactions until the event `stops` is set, or `sends_max` is reached."""
+class TransactionWriter(WriterThread):
+    """Writes transactions. At the end, it ends one that a failed client has left open."""
 
-    def __init__(
-        self,
-        number: int,
-        reach: Reach,
-        workload: Workload,
-        streams: list[Stream],
-        meter: Meter,
-        settings: ProducerSettings,
-        *,
-        rate: float | None,
-        sends_max: int,
-        stops: threading.Event,
-        drain_s: float,
-    ) -> None:
-        """`rate`: records per second, None for no limit. After `stops`, the writer may take up to
-        `drain_s` to end a transaction that a failed client has left open."""
-        super().__init__(f"writer-{number}")
-        self.is_full = False
-        """Whether it ended because of `sends_max`."""
+    def _prepare(self) -> None:
+        workload = self._workload
         self.history = History(workload.partitions)
-        self._reach = reach
-        self._workload = workload
-        self._meter = meter
-        self._rate = rate
-        self._sends_max = sends_max
-        self._stops = stops
-        self._drain_s = drain_s
-        self._settings = replace(settings, transactional_id=f"{workload.run}-{number}")
-        self._first_stream = workload.stream(number, 0)
-        self._streams = streams[self._first_stream : self._first_stream + workload.partitions]
+        self._settings = replace(self._settings, transactional_id=f"{workload.run}-{self._number}")
         self._chance = random.Random(workload.run + self.name)
-        self._sent = 0
         self._may_be_open = False
         """Whether a failed client may have left a transaction open."""
 
@@ -89,16 +57,8 @@ class TransactionWriter(ClientThread):
                     self._may_be_open = False
                     self._write(producer)
             except BROKEN as problem:
-                self.breaks += 1
-                self.problem = str(problem) or type(problem).__name__
+                self._broke(problem)
                 time.sleep(AGAIN_S)
-
-    def _client(self) -> Producer:
-        return Producer(self._reach.open(), self._settings, creates_topics=False)
-
-    @property
-    def _is_over(self) -> bool:
-        return self._stops.is_set() or self.is_full
 
     def _write(self, producer: Producer) -> None:
         started, sent_before = time.monotonic(), self._sent

@@ -61,8 +61,9 @@ BROKEN: Final = (KclusterError, OSError, zmq.ZMQError)
 """Errors with which a client may fail during faults of the cluster."""
 
 
-class Writer(ClientThread):
-    """Sends records until the event `stops` is set, or `sends_max` is reached."""
+class WriterThread(ClientThread):
+    """The base class of `Writer` and `TransactionWriter`. It writes until the event `stops` is set,
+    or `sends_max` is reached."""
 
     def __init__(
         self,
@@ -79,7 +80,7 @@ class Writer(ClientThread):
         drain_s: float,
     ) -> None:
         """`streams` has those of all writers. `rate`: records per second, None for no limit. After
-        `stops`, the writer waits up to `drain_s` for records in flight."""
+        `stops`, the writer may take up to `drain_s` to finish what it has begun."""
         super().__init__(f"writer-{number}")
         self.is_full = False
         """Whether it ended because of `sends_max`."""
@@ -91,40 +92,56 @@ class Writer(ClientThread):
         self._sends_max = sends_max
         self._stops = stops
         self._drain_s = drain_s
-        first = workload.stream(number, 0)
-        self._first_stream = first
-        self._streams = streams[first : first + workload.partitions]
+        self._number = number
+        self._first_stream = workload.stream(number, 0)
+        self._streams = streams[self._first_stream : self._first_stream + workload.partitions]
+        self._sent = 0
+        self._prepare()
+
+    def _prepare(self) -> None:
+        """Set the attributes of a subclass. The constructor calls this last."""
+        raise NotImplementedError
+
+    @property
+    def _is_over(self) -> bool:
+        return self._stops.is_set() or self.is_full
+
+    def _client(self) -> Producer:
+        return Producer(self._reach.open(), self._settings, creates_topics=False)
+
+    def _broke(self, problem: Exception) -> None:
+        self.breaks += 1
+        self.problem = str(problem) or type(problem).__name__
+
+
+class Writer(WriterThread):
+    """Sends records without transactions. At the end, it waits for those in flight."""
+
+    def _prepare(self) -> None:
         self._waiting: list[deque[tuple[int, int]]] = [deque() for _ in self._streams]
         """By partition: (time of sending in ns, count) of the records in flight, oldest first."""
         self._settled = [0] * len(self._streams)
         """By partition: number of records with a known outcome, or given up."""
         self._in_flight = 0
-        self._in_flight_max = max(1, min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES // workload.size))
-        self._sent = 0
+        self._in_flight_max = max(1, min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES // self._workload.size))
 
     def work(self) -> None:
-        while not self._stops.is_set() and not self.is_full:
-            producer = self._client()
-            if producer is None:
+        while not self._is_over:
+            try:
+                producer = self._client()
+            except BROKEN as problem:
+                self.problem = str(problem)
+                self._stops.wait(AGAIN_S)
                 continue
             try:
                 self._write(producer)
                 self._drain(producer)
             except BROKEN as problem:
-                self.breaks += 1
-                self.problem = str(problem) or type(problem).__name__
+                self._broke(problem)
                 self._give_up_in_flight("CLIENT_BROKE")
             finally:
                 producer.close()
         self._give_up_in_flight("NO_ANSWER")
-
-    def _client(self) -> Producer | None:
-        try:
-            return Producer(self._reach.open(), self._settings, creates_topics=False)
-        except BROKEN as problem:
-            self.problem = str(problem)
-            self._stops.wait(AGAIN_S)
-            return None
 
     # --- sending
 
