@@ -1,21 +1,22 @@
 """The groups that this broker coordinates. It leads their partitions of `__consumer_offsets`.
 
-Requests reach the shard of their group by `serve` (`coordinator_topic.py`). The code of groups is
-imported when the broker first leads such a partition, since many brokers never do. Sessions have
-their own deadlines, so that thousands of group members do not count towards the limit of waiting
-requests.
+Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `serve_named` or
+`serve_each`. The code of groups is imported when the broker first needs it, since many brokers
+never do. Sessions have their own deadlines, so that thousands of group members do not count towards
+the limit of waiting requests.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.groups.sessions import Sessions, SessionsExpired
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.core.turn import Turn
+from kcluster.errors import ErrorCode
 from kcluster.model import OFFSETS_TOPIC
 from kcluster.wire.messages.create_topics import CreatableTopic
 
@@ -27,6 +28,12 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.table import AnyGroup
     from kcluster.core.coordinators.shard import ShardLog
+
+W = TypeVar("W")
+R = TypeVar("R")
+
+Answer = Callable[[Turn, R], None]
+"""Takes a result, in the turn in which it is known."""
 
 
 class Groups(CoordinatorTopic["GroupShard"]):
@@ -63,6 +70,55 @@ class Groups(CoordinatorTopic["GroupShard"]):
             for _, group in sorted(shard.groups.items()):
                 if not group.is_unused:
                     yield group
+
+    # --- requests -------------------------------------------------------------------------
+
+    def serve_named(
+        self,
+        turn: Turn,
+        id: str,
+        act: Callable[[Turn, GroupShard], None],
+        refuse: Answer[ErrorCode],
+    ) -> None:
+        """Like `serve`, for the APIs that refuse an empty group id with INVALID_GROUP_ID."""
+        if id:
+            self.serve(turn, id, act, refuse)
+        else:
+            refuse(turn, ErrorCode.INVALID_GROUP_ID)
+
+    def serve_each(
+        self,
+        turn: Turn,
+        parts: Sequence[W],
+        act: Callable[[Turn, GroupShard, W, Answer[R]], None],
+        refusal: Callable[[str, ErrorCode], R],
+        respond: Answer[list[R]],
+        *,
+        id_of: Callable[[W], str] = str,
+        needs_id: bool = False,
+    ) -> None:
+        """Serve a request that has a part for each of several groups.
+
+        `act(turn, shard, part, answer)` calls `answer` with the result of a part, now or later. The
+        result is `refusal(id, error)` where `serve` refuses, or `serve_named` with `needs_id`.
+        `respond` gets all results in the order of the parts. `id_of` returns the group id of a
+        part; by default, the parts are the ids."""
+        from kcluster.core.broker.combined_answer import CombinedAnswer  # noqa: PLC0415 - see above
+
+        serve = self.serve_named if needs_id else self.serve
+
+        def serve_one(part: W, answer: Answer[R]) -> None:
+            id = id_of(part)
+            serve(
+                turn,
+                id,
+                lambda later, shard: act(later, shard, part, answer),
+                lambda later, error: answer(later, refusal(id, error)),
+            )
+
+        combined = CombinedAnswer(turn, len(parts), respond)
+        for index, part in enumerate(parts):
+            serve_one(part, combined.part(index))
 
     # --- settings -------------------------------------------------------------------------
 

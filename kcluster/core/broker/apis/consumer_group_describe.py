@@ -7,11 +7,10 @@ when the state that it describes is committed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.combined_answer import CombinedAnswer
 from kcluster.core.coordinators.groups.consumer.records import by_topic
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.consumer_group_describe import (
@@ -25,6 +24,7 @@ from kcluster.wire.messages.consumer_group_describe import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.groups import Answer
     from kcluster.core.broker.parts import Parts
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
     from kcluster.core.coordinators.groups.consumer.member import Part
@@ -37,53 +37,31 @@ CONSUMER_MEMBER = 1
 
 
 def handle(broker: Parts, call: Call, request: ConsumerGroupDescribeRequest, turn: Turn) -> None:
-    def respond(later: Turn, described: list[DescribedGroup]) -> None:
-        call.answer(later, ConsumerGroupDescribeResponse(groups=described))
-
-    combined = CombinedAnswer(turn, len(request.group_ids), respond)
-    for index, group_id in enumerate(request.group_ids):
-        _find(broker, group_id, request.include_authorized_operations, turn, combined.part(index))
-
-
-def _find(
-    broker: Parts,
-    group_id: str,
-    wants_operations: bool,
-    turn: Turn,
-    answer: Callable[[Turn, DescribedGroup], None],
-) -> None:
-    def refuse(later: Turn, error: ErrorCode) -> None:
-        answer(later, DescribedGroup(group_id=group_id, error_code=error))
-
-    def describe(later: Turn, shard: GroupShard) -> None:
-        group = shard.find_consumer(group_id)
+    def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
+        group = shard.find_consumer(id)
         if group is None:
-            what = "not found" if shard.find(group_id) is None else "is not a consumer group"
-            answer(
-                later,
-                DescribedGroup(
-                    group_id=group_id,
-                    error_code=ErrorCode.GROUP_ID_NOT_FOUND,
-                    error_message=f"Group {group_id} {what}.",
-                ),
-            )
+            what = "not found" if shard.find(id) is None else "is not a consumer group"
+            answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
         described = _describe(group, assignor, broker.known.image)
-        described.authorized_operations = permitted_operations.group_operations(wants_operations)
+        described.authorized_operations = permitted_operations.group_operations(
+            request.include_authorized_operations
+        )
 
         def committed(when: Turn, error: ErrorCode) -> None:
-            if error:
-                refuse(when, error)
-            else:
-                answer(when, described)
+            answer(when, _refusal(id, error) if error else described)
 
         shard.when_committed(later, group.written_end, committed)
 
-    if group_id:
-        broker.groups.serve(turn, group_id, describe, refuse)
-    else:
-        refuse(turn, ErrorCode.INVALID_GROUP_ID)
+    def respond(later: Turn, described: list[DescribedGroup]) -> None:
+        call.answer(later, ConsumerGroupDescribeResponse(groups=described))
+
+    broker.groups.serve_each(turn, request.group_ids, describe, _refusal, respond, needs_id=True)
+
+
+def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
+    return DescribedGroup(group_id=id, error_code=error, error_message=message)
 
 
 def _describe(group: ConsumerGroup, assignor: str, image: ClusterImage) -> DescribedGroup:

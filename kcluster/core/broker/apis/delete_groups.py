@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker.combined_answer import CombinedAnswer
 from kcluster.core.coordinators.groups.group import Group
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.delete_groups import (
@@ -36,18 +35,13 @@ def handle(broker: Parts, call: Call, request: DeleteGroupsRequest, turn: Turn) 
         ]
         call.answer(later, DeleteGroupsResponse(results=results))
 
-    combined = CombinedAnswer(turn, len(names), respond)
-    for index, name in enumerate(names):
-        _delete(broker, name, turn, combined.part(index))
+    broker.groups.serve_each(turn, names, _delete, lambda _, error: error, respond)
 
 
-def _delete(broker: Parts, group_id: str, turn: Turn, done: Done) -> None:
-    def delete(later: Turn, shard: GroupShard) -> None:
-        group = shard.find_any(group_id)
-        if group is None:
-            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
-        if not group.is_empty or (isinstance(group, Group) and group.pending):
-            raise ApiError(ErrorCode.NON_EMPTY_GROUP)
-        shard.delete_group(later, group, done)
-
-    broker.groups.serve(turn, group_id, delete, done)
+def _delete(turn: Turn, shard: GroupShard, group_id: str, done: Done) -> None:
+    group = shard.find_any(group_id)
+    if group is None:
+        raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
+    if not group.is_empty or (isinstance(group, Group) and group.pending):
+        raise ApiError(ErrorCode.NON_EMPTY_GROUP)
+    shard.delete_group(turn, group, done)

@@ -9,11 +9,9 @@ API; ConsumerGroupDescribe describes those.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.combined_answer import CombinedAnswer
 from kcluster.core.coordinators.groups.group import Group, GroupState
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.describe_groups import (
@@ -25,6 +23,7 @@ from kcluster.wire.messages.describe_groups import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.groups import Answer
     from kcluster.core.broker.parts import Parts
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
@@ -33,47 +32,25 @@ NOT_FOUND_VERSION = 6
 
 
 def handle(broker: Parts, call: Call, request: DescribeGroupsRequest, turn: Turn) -> None:
-    version = call.header.api_version
-
-    def respond(later: Turn, described: list[DescribedGroup]) -> None:
-        call.answer(later, DescribeGroupsResponse(groups=described))
-
-    combined = CombinedAnswer(turn, len(request.groups), respond)
-    for index, group_id in enumerate(request.groups):
-        _find(
-            broker,
-            group_id,
-            version,
-            request.include_authorized_operations,
-            turn,
-            combined.part(index),
-        )
-
-
-def _find(
-    broker: Parts,
-    group_id: str,
-    version: int,
-    wants_operations: bool,
-    turn: Turn,
-    answer: Callable[[Turn, DescribedGroup], None],
-) -> None:
-    def refuse(later: Turn, error: ErrorCode) -> None:
-        answer(later, DescribedGroup(group_id=group_id, error_code=error))
-
-    def describe(later: Turn, shard: GroupShard) -> None:
-        group = shard.find(group_id)
+    def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
+        group = shard.find(id)
         if group is None:
-            described = _not_found(group_id, version, shard.find_any(group_id) is not None)
+            described = _not_found(id, call.header.api_version, shard.find_any(id) is not None)
         else:
             described = _describe(group)
         if not described.error_code:
             described.authorized_operations = permitted_operations.group_operations(
-                wants_operations
+                request.include_authorized_operations
             )
         answer(later, described)
 
-    broker.groups.serve(turn, group_id, describe, refuse)
+    def refusal(id: str, error: ErrorCode) -> DescribedGroup:
+        return DescribedGroup(group_id=id, error_code=error)
+
+    def respond(later: Turn, described: list[DescribedGroup]) -> None:
+        call.answer(later, DescribeGroupsResponse(groups=described))
+
+    broker.groups.serve_each(turn, request.groups, describe, refusal, respond)
 
 
 def _not_found(group_id: str, version: int, is_another_kind: bool) -> DescribedGroup:

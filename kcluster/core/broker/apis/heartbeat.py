@@ -28,28 +28,11 @@ def handle(broker: Parts, call: Call, request: HeartbeatRequest, turn: Turn) -> 
 
     def beat(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
+        member = request.member_id, request.group_instance_id, request.generation_id
         if group is not None:
-            classic.heartbeat(
-                shard,
-                group,
-                request.member_id,
-                request.group_instance_id,
-                request.generation_id,
-                later,
-            )
-            call.answer(later, HeartbeatResponse())
-            return
-        rebalance.heartbeat(
-            shard,
-            request.group_id,
-            request.member_id,
-            request.group_instance_id,
-            request.generation_id,
-            later,
-        )
+            classic.heartbeat(shard, group, *member, later)
+        else:
+            rebalance.heartbeat(shard, request.group_id, *member, later)
         call.answer(later, HeartbeatResponse())
 
-    if not request.group_id:
-        refuse(turn, ErrorCode.INVALID_GROUP_ID)
-    else:
-        broker.groups.serve(turn, request.group_id, beat, refuse)
+    broker.groups.serve_named(turn, request.group_id, beat, refuse)

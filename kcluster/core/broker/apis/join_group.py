@@ -49,7 +49,4 @@ def handle(broker: Parts, call: Call, request: JoinGroupRequest, turn: Turn) -> 
             broker.sees(call.connection),
         )
 
-    if not request.group_id:
-        refuse(turn, ErrorCode.INVALID_GROUP_ID)
-    else:
-        broker.groups.serve(turn, request.group_id, join, refuse)
+    broker.groups.serve_named(turn, request.group_id, join, refuse)

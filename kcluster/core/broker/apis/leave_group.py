@@ -56,10 +56,7 @@ def handle(broker: Parts, call: Call, request: LeaveGroupRequest, turn: Turn) ->
 
         classic.leave(shard, group, members, later, done)
 
-    if not request.group_id:
-        refuse(turn, ErrorCode.INVALID_GROUP_ID)
-    else:
-        broker.groups.serve(turn, request.group_id, leave, refuse)
+    broker.groups.serve_named(turn, request.group_id, leave, refuse)
 
 
 def _leave(shard: GroupShard, group_id: str, member: MemberIdentity, turn: Turn) -> MemberResponse:

@@ -65,7 +65,4 @@ def handle(broker: Parts, call: Call, request: OffsetDeleteRequest, turn: Turn) 
         wanted = [partition for partition in wanted if partition not in outcomes]
         commits.delete(shard, request.group_id, wanted, later, done)
 
-    if request.group_id:
-        broker.groups.serve(turn, request.group_id, delete, refuse)
-    else:
-        refuse(turn, ErrorCode.INVALID_GROUP_ID)
+    broker.groups.serve_named(turn, request.group_id, delete, refuse)

@@ -12,10 +12,11 @@ transaction has already processed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker.combined_answer import CombinedAnswer
+from msgspec.structs import astuple
+
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.errors import ErrorCode
@@ -34,6 +35,7 @@ from kcluster.wire.messages.offset_fetch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.groups import Answer
     from kcluster.core.broker.parts import Parts
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
@@ -45,46 +47,18 @@ TOPIC_ID_VERSION = 10
 NOTHING = Committed(-1, -1, "", -1)
 
 
-def _error_of(entry: Committed) -> ErrorCode:
-    return ErrorCode.UNSTABLE_OFFSET_COMMIT if entry is commits.UNSTABLE else ErrorCode.NONE
-
-
 def handle(broker: Parts, call: Call, request: OffsetFetchRequest, turn: Turn) -> None:
-    if call.header.api_version < BATCHED_VERSION:
-        _handle_one(broker, call, request, turn)
-        return
-    by_id = call.header.api_version >= TOPIC_ID_VERSION
-
-    def respond(later: Turn, groups: list[OffsetFetchResponseGroup]) -> None:
-        call.answer(later, OffsetFetchResponse(groups=groups))
-
-    combined = CombinedAnswer(turn, len(request.groups), respond)
-    for index, wanted in enumerate(request.groups):
-        _fetch(
-            broker,
-            wanted,
-            by_id,
-            request.require_stable,
-            turn,
-            combined.part(index),
-        )
-
-
-def _fetch(
-    broker: Parts,
-    wanted: OffsetFetchRequestGroup,
-    by_id: bool,
-    is_stable: bool,
-    turn: Turn,
-    answer: Callable[[Turn, OffsetFetchResponseGroup], None],
-) -> None:
-    group_id = wanted.group_id
+    version, is_stable = call.header.api_version, request.require_stable
+    by_id = version >= TOPIC_ID_VERSION
     names = broker.known.image.topic_names
 
-    def refuse(later: Turn, error: ErrorCode) -> None:
-        answer(later, OffsetFetchResponseGroup(group_id=group_id, error_code=error))
-
-    def fetch(later: Turn, shard: GroupShard) -> None:
+    def fetch(
+        later: Turn,
+        shard: GroupShard,
+        wanted: OffsetFetchRequestGroup,
+        answer: Answer[OffsetFetchResponseGroup],
+    ) -> None:
+        group_id = wanted.group_id
         commits.check_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
         if wanted.topics is None:
             found = commits.fetch_all(shard, group_id, is_stable=is_stable)
@@ -104,7 +78,17 @@ def _fetch(
             topics = [_topic(name, topic, entries) for name, topic in named]
         answer(later, OffsetFetchResponseGroup(group_id=group_id, topics=topics))
 
-    broker.groups.serve(turn, group_id, fetch, refuse)
+    def refusal(group_id: str, error: ErrorCode) -> OffsetFetchResponseGroup:
+        return OffsetFetchResponseGroup(group_id=group_id, error_code=error)
+
+    def respond(later: Turn, groups: list[OffsetFetchResponseGroup]) -> None:
+        if version >= BATCHED_VERSION:
+            call.answer(later, OffsetFetchResponse(groups=groups))
+        else:
+            call.answer(later, _old_response(request, version, groups[0]))
+
+    parts = request.groups if version >= BATCHED_VERSION else [_only_group(request)]
+    broker.groups.serve_each(turn, parts, fetch, refusal, respond, id_of=lambda part: part.group_id)
 
 
 def _topic(
@@ -147,12 +131,14 @@ def _all(
 def _partition(
     index: int, entry: Committed, error: ErrorCode = ErrorCode.NONE
 ) -> OffsetFetchResponsePartitions:
+    if entry is commits.UNSTABLE:
+        error = ErrorCode.UNSTABLE_OFFSET_COMMIT
     return OffsetFetchResponsePartitions(
         partition_index=index,
         committed_offset=entry.offset,
         committed_leader_epoch=entry.leader_epoch,
         metadata=entry.metadata,
-        error_code=error or _error_of(entry),
+        error_code=error,
     )
 
 
@@ -168,58 +154,32 @@ def _by_topic(
 # --- versions 1 to 7 ----------------------------------------------------------------------
 
 
-def _handle_one(broker: Parts, call: Call, request: OffsetFetchRequest, turn: Turn) -> None:
-    version, is_stable = call.header.api_version, request.require_stable
+def _only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup:
+    """The group of a request, as later versions have it."""
+    if request.topics is None:
+        return OffsetFetchRequestGroup(group_id=request.group_id, topics=None)
+    topics = [
+        OffsetFetchRequestTopics(name=topic.name, partition_indexes=topic.partition_indexes)
+        for topic in request.topics
+    ]
+    return OffsetFetchRequestGroup(group_id=request.group_id, topics=topics)
 
-    def refuse(later: Turn, error: ErrorCode) -> None:
-        if version >= TOP_LEVEL_ERROR_VERSION:
-            call.answer(later, OffsetFetchResponse(error_code=error))
-            return
-        topics = [
-            OffsetFetchResponseTopic(
-                name=topic.name,
-                partitions=[_old(index, NOTHING, error) for index in topic.partition_indexes],
-            )
+
+def _old_response(
+    request: OffsetFetchRequest, version: int, group: OffsetFetchResponseGroup
+) -> OffsetFetchResponse:
+    """The response with the result for the only group. The partitions of all versions have the
+    same fields. Version 1 has no error for the whole group, so each partition gets it."""
+    found = [(topic.name, topic.partitions) for topic in group.topics]
+    error = ErrorCode(group.error_code)
+    if error and version < TOP_LEVEL_ERROR_VERSION:
+        found = [
+            (topic.name, [_partition(index, NOTHING, error) for index in topic.partition_indexes])
             for topic in request.topics or ()
         ]
-        call.answer(later, OffsetFetchResponse(topics=topics))
-
-    def fetch(later: Turn, shard: GroupShard) -> None:
-        if request.topics is None:
-            found = _by_topic(commits.fetch_all(shard, request.group_id, is_stable=is_stable))
-            topics = [
-                OffsetFetchResponseTopic(
-                    name=name, partitions=[_old(index, entry) for index, entry in partitions]
-                )
-                for name, partitions in found
-            ]
-        else:
-            partitions = [
-                (topic.name, index) for topic in request.topics for index in topic.partition_indexes
-            ]
-            entries = commits.fetch(shard, request.group_id, partitions, is_stable=is_stable)
-            topics = [
-                OffsetFetchResponseTopic(
-                    name=topic.name,
-                    partitions=[
-                        _old(index, entries.get((topic.name, index), NOTHING))
-                        for index in topic.partition_indexes
-                    ],
-                )
-                for topic in request.topics
-            ]
-        call.answer(later, OffsetFetchResponse(topics=topics))
-
-    broker.groups.serve(turn, request.group_id, fetch, refuse)
-
-
-def _old(
-    index: int, entry: Committed, error: ErrorCode = ErrorCode.NONE
-) -> OffsetFetchResponsePartition:
-    return OffsetFetchResponsePartition(
-        partition_index=index,
-        committed_offset=entry.offset,
-        committed_leader_epoch=entry.leader_epoch,
-        metadata=entry.metadata,
-        error_code=error or _error_of(entry),
-    )
+        error = ErrorCode.NONE
+    topics = [
+        OffsetFetchResponseTopic(name, [OffsetFetchResponsePartition(*astuple(p)) for p in parts])
+        for name, parts in found
+    ]
+    return OffsetFetchResponse(topics=topics, error_code=error)
