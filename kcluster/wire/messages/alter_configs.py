@@ -11,8 +11,9 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
+from kcluster.wire.messages.incremental_alter_configs import AlterConfigsResourceResponse
 from kcluster.wire.plan import Struct
-from kcluster.wire.types import Bool, Int8, Int16, Int32, String, versions
+from kcluster.wire.types import Bool, Int8, Int32, String, versions
 
 
 class AlterableConfig(Struct):
@@ -29,13 +30,6 @@ class AlterConfigsResource(Struct):
 class AlterConfigsRequest(ApiMessage):
     resources: Annotated[list[AlterConfigsResource], versions("0+")] = []
     validate_only: Annotated[Bool, versions("0+")] = False
-
-
-class AlterConfigsResourceResponse(Struct):
-    error_code: Annotated[Int16, versions("0+")] = 0
-    error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""
-    resource_type: Annotated[Int8, versions("0+")] = 0
-    resource_name: Annotated[String, versions("0+")] = ""
 
 
 class AlterConfigsResponse(ApiMessage):

@@ -7,9 +7,9 @@ from kcluster.core.controller.topics import DecisionContext
 from kcluster.wire.messages.alter_configs import (
     AlterConfigsRequest,
     AlterConfigsResource,
-    AlterConfigsResourceResponse,
     AlterConfigsResponse,
 )
+from kcluster.wire.messages.incremental_alter_configs import AlterConfigsResourceResponse
 
 
 def decide(
