@@ -43,7 +43,7 @@ from kcluster.model import TopicPartition
 from kcluster.processes.small_files import make_private, replace_file
 from kcluster.processes.survival import BOOT_ID_FILE
 from kcluster.supervisor_client.find import BrokerEntry, security_dir
-from kcluster.world.faulty_disk import FAILPOINTS_FILE
+from kcluster.world.failpoints_file import FAILPOINTS_FILE
 from kcluster.world.platform import copy_file
 from kcluster.world.synced_sizes import SYNCED_FILE
 

@@ -31,7 +31,7 @@ import msgspec
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
 from kcluster.core.turn import Append, Buffer, Delete, DiskOperation, Rename, Replace, Truncate
 from kcluster.world.disk import TEMPORARY
-from kcluster.world.faulty_disk import CHANGED, FAILPOINTS_FILE
+from kcluster.world.failpoints_file import CHANGED, FAILPOINTS_FILE
 
 Perform = Callable[[DiskOperation], int]
 

@@ -14,24 +14,19 @@ import os
 import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from kcluster.core.turn import Volume
 from kcluster.world.disk import TEMPORARY, OpenFile, RealDisk
+from kcluster.world.failpoints_file import CHANGED, FAILPOINTS_FILE
 from kcluster.world.synced_sizes import WHOLE, SyncedSizes
 
 if TYPE_CHECKING:
     from kcluster.wire.faults import DiskFault
     from kcluster.world.disk_faults import DiskFaults
     from kcluster.world.failpoints import Failpoints
-
-FAILPOINTS_FILE: Final = ".kcluster_failpoints"
-
-CHANGED: Final = signal.SIGURG
-"""A process ignores this signal as long as it has not asked for it, so it can be sent at any
-time."""
 
 
 class FaultyDisk(RealDisk):

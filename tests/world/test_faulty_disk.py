@@ -16,7 +16,8 @@ import pytest
 from kcluster.core.turn import Append, Replace, Sync, Synced
 from kcluster.world.disk import RealDisk
 from kcluster.world.failpoints import Failpoint, arm
-from kcluster.world.faulty_disk import CHANGED, FaultyDisk
+from kcluster.world.failpoints_file import CHANGED
+from kcluster.world.faulty_disk import FaultyDisk
 
 NOBODY: Any = None
 

@@ -1,0 +1,13 @@
+"""Where a process finds its failpoints, and how it learns of a change. `failpoints.py` has the
+rest, which most processes never import."""
+
+from __future__ import annotations
+
+import signal
+from typing import Final
+
+FAILPOINTS_FILE: Final = ".kcluster_failpoints"
+
+CHANGED: Final = signal.SIGURG
+"""A process ignores this signal as long as it has not asked for it, so it can be sent at any
+time."""
