@@ -3,7 +3,8 @@
 turn_driver     passes events to a state machine: begin here
 world           carries out its turns, with the modules below
 disk            the files. faulty_disk can also fail: with disk_faults for users, and failpoints for
-                tests. synced_sizes knows what a power failure would lose
+                tests, which failpoints_file passes to a process. synced_sizes knows what a power
+                failure would lose
 bus             the ZeroMQ sockets between the processes of a cluster
 kafka_server    the TCP connections of Kafka clients. It uses acceptor, tcp_connection (requests and
                 replies), socket_stream (bytes), arenas (memory), rounds and muting (which

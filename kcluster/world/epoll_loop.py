@@ -50,9 +50,9 @@ class Loop(Protocol):
         """The time in seconds, of the monotonic clock."""
         ...
 
-    def call_soon(self, callback: Callable[..., object], *args: Any) -> Cancellable: ...
+    def call_soon(self, callback: Callable[..., object], *args: Any) -> object: ...
 
-    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> Cancellable: ...
+    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> object: ...
 
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any
@@ -86,7 +86,7 @@ class ServerLoop(Loop, Protocol):
 
 
 class Scheduled:
-    """A callback that can still be cancelled."""
+    """The callback of a timer, which can still be cancelled."""
 
     __slots__ = ("args", "callback", "loop")
 
@@ -109,7 +109,7 @@ class EpollLoop:
         self._epoll = linux_select.epoll()
         self._readers: dict[int, Callback] = {}
         self._writers: dict[int, Callback] = {}
-        self._ready: deque[Scheduled] = deque()
+        self._ready: deque[Callback] = deque()
         self._timers: list[tuple[float, int, Scheduled]] = []
         """A heap of (time, serial number, callback)."""
         self._serial = itertools.count()
@@ -124,15 +124,12 @@ class EpollLoop:
 
     # --- scheduling -----------------------------------------------------------------------
 
-    def call_soon(self, callback: Callable[..., object], *args: Any) -> Scheduled:
-        scheduled = Scheduled(self, callback, args)
-        self._ready.append(scheduled)
-        return scheduled
+    def call_soon(self, callback: Callable[..., object], *args: Any) -> None:
+        self._ready.append((callback, args))
 
-    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> Scheduled:
-        scheduled = self.call_soon(callback, *args)
+    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> None:
+        self._ready.append((callback, args))
         linux_os.eventfd_write(self._wake_fd, 1)
-        return scheduled
 
     def call_later(self, delay: float, callback: Callable[..., object], *args: Any) -> Scheduled:
         return self.call_at(self.time() + delay, callback, *args)
@@ -236,9 +233,8 @@ class EpollLoop:
                 if scheduled.callback is not None:
                     scheduled.callback(*scheduled.args)
         for _ in range(len(ready)):
-            scheduled = ready.popleft()
-            if scheduled.callback is not None:
-                scheduled.callback(*scheduled.args)
+            callback, args = ready.popleft()
+            callback(*args)
 
 
 def new_loop() -> ServerLoop:
