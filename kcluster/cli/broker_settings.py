@@ -13,9 +13,9 @@ def broker_settings(given: Mapping[str, str]) -> dict[str, str]:
     Configs without effect are printed as a note. Raises UsageError when configs are not accepted;
     the error lists all of them.
     """
-    from kcluster.config.start import checked_start
+    from kcluster.supervisor_client.wording import checked_configs
 
-    start = checked_start(given, "kcluster up -X num.partitions=3")
+    start = checked_configs(given)
     for reason in dict.fromkeys(start.no_effect.values()):
         names = [name for name, why in start.no_effect.items() if why == reason]
         output.note(f"configs without effect: {', '.join(names)}. {reason}")

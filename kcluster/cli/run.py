@@ -122,14 +122,14 @@ def run(
     kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
     """
     from kcluster.cluster import Cluster
-    from kcluster.cluster.wording import RunWording
+    from kcluster.supervisor_client.wording import worded_for
 
     class OwnCluster(Cluster):
-        wording = RunWording()
+        _reader = "run"
 
     check_program(program, "kcluster run -- COMMAND")
     topics = [new_topic(text) for text in topic or []]
-    with OwnCluster.wording.applied():
+    with worded_for("run"):
         options = broker_settings(settings(config)) if config else {}
         first_id = first_broker_id(first_id, options)
     with OwnCluster(

@@ -113,18 +113,20 @@ def first_broker_id(first_id: int | None, options: dict[str, str] | None) -> int
         value = (options or {}).pop(name, None)
         if value is None:
             continue
+        from kcluster.supervisor_client.wording import command
+
         if not (value.isascii() and value.isdigit()) or int(value) > FIRST_ID_MAX:
             raise UsageError(
                 f"-X {name}={value} is not valid",
                 f"a broker id is a number from 0 to {FIRST_ID_MAX}",
-                "kcluster up --first-id 0",
+                command(first_id=0),
                 2,
             )
         if first_id not in (None, int(value)):
             raise UsageError(
                 f"-X {name}={value} contradicts another option",
                 f"the other option sets the id of the first broker to {first_id}",
-                f"kcluster up --first-id {value}",
+                command(first_id=int(value)),
                 2,
             )
         first_id = int(value)

@@ -204,8 +204,6 @@ def up(
     topics = [new_topic(text) for text in topic or []]
     options = broker_settings(settings(config)) if config else None
     first_id = first_broker_id(first_id, options)
-    if host is not None or advertise is not None or listen is not None:
-        host, advertise, listen = _listeners(host, advertise, listen)
     restart, transport = restart and restart.lower(), transport and transport.lower()
     if restart not in (None, "no", "on-failure", "always"):
         raise UsageError(f"unknown value for --restart: {restart}",
@@ -249,22 +247,6 @@ def up(
     if has_screen and not code and not starting.is_stopped:
         show(cluster)
     return code
-
-
-def _listeners(
-    host: str | None, advertise: str | None, listen: list[str] | None
-) -> tuple[str | None, str | None, list[str] | None]:
-    """The values of --host, --advertise and --listen as `cluster.json` stores them.
-
-    An empty --listen removes the additional listeners. Raises UsageError when a value is not valid.
-    """
-    from kcluster.supervisor_client.listeners import check_advertise, parse_listen, split_hosts
-
-    return (
-        None if host is None else ",".join(split_hosts(host)),
-        None if advertise is None else check_advertise(advertise),
-        None if listen is None else [parse_listen(text).text for text in listen if text],
-    )
 
 
 class _Up:

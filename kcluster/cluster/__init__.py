@@ -24,7 +24,6 @@ AsyncCluster has the same methods, as coroutines. The files:
     chaos         breaks it by a scenario
     of_run        the cluster of `kcluster run`, for the programs that it runs
     unclosed      warns of a cluster that was not closed
-    wording       names what the reader of an error can change
     asynchronous  AsyncCluster and AsyncTopic
 """
 

@@ -17,8 +17,6 @@ from kcluster.cluster.clients import ClientMethods
 from kcluster.cluster.reset import reset, topic_exists
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
-from kcluster.cluster.wording import Wording, worded
-from kcluster.config.start import checked_start
 from kcluster.config.values import texts
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
 from kcluster.forks import watch
@@ -28,8 +26,8 @@ from kcluster.processes.launch import Launch
 from kcluster.processes.snapshot_files import list_snapshots
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up
 from kcluster.supervisor_client.find import read_cluster
-from kcluster.supervisor_client.listeners import check_advertise, split_hosts
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
+from kcluster.supervisor_client.wording import Reader, checked_configs, command, worded_for
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
 
@@ -49,11 +47,10 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
     consumer group, or `controller=True`. They return the id of the process. For the controller
     that is 0, or -2 if a broker has the id 0."""
 
-    wording: ClassVar = Wording()
-    """How the errors of a start name the arguments."""
+    _reader: ClassVar[Reader] = "python"
+    """In whose words the errors of a start name the arguments."""
 
     @checked
-    @worded
     def __init__(
         self,
         brokers: int = 3,
@@ -82,39 +79,39 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
             known = read_cluster(Path(directory))
             name = known.name if known is not None else None
         self.name = name or f"python-{os.getpid()}-{next(_numbers)}"
-        up = c.Up(
-            self.name,
-            directory=None if directory is None else str(Path(directory).expanduser().resolve()),
-            brokers=brokers,
-            port=port,
-            is_any_port=port is None,
-            host=None if host is None else ",".join(split_hosts(host)),
-            advertise=None if advertise is None else check_advertise(advertise),
-            options=checked_start(texts(config), "kcluster up -X num.partitions=3").options,
-            is_ephemeral=directory is None,
-            in_memory=True,
-            timeout_ms=int(timeout * 1000),
-            racks=None if racks is None else list(racks),
-            first_id=first_id,
-            has_tls=tls,
-            mechanisms=None if auth is None else parse_mechanisms(auth),
-            has_acls=acls,
-        )
-        self._is_ephemeral = up.is_ephemeral
-        self._launch = Launch()
-        self._is_open = True
+        self._is_ephemeral = directory is None
         self._place = unclosed.caller()
-        watch(self)
-        try:
-            self._launch.write(msgspec.json.encode(up))
-            self.bootstrap, self.directory = self._await_start()
-            found = read_cluster(self.directory)
-            assert found is not None
-            self._reach(found)
-        except BaseException:
-            self._is_open = False
-            self._launch.close()
-            raise
+        with worded_for(self._reader):
+            up = c.Up(
+                self.name,
+                None if directory is None else str(Path(directory).expanduser().resolve()),
+                brokers=brokers,
+                port=port,
+                is_any_port=port is None,
+                host=host,
+                advertise=advertise,
+                options=checked_configs(texts(config)).options,
+                is_ephemeral=self._is_ephemeral,
+                in_memory=True,
+                timeout_ms=int(timeout * 1000),
+                racks=None if racks is None else list(racks),
+                first_id=first_id,
+                has_tls=tls,
+                mechanisms=None if auth is None else parse_mechanisms(auth),
+                has_acls=acls,
+                reader=self._reader,
+            )
+            self._launch = Launch()
+            self._is_open = True
+            watch(self)
+            try:
+                self._launch.write(msgspec.json.encode(up))
+                self.bootstrap, self.directory = self._await_start()
+                self._reach(self._file())
+            except BaseException:
+                self._is_open = False
+                self._launch.close()
+                raise
 
     _is_owner = True
     """Whether the cluster was started by this object, and ends with it."""
@@ -131,11 +128,8 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
                 case c.Refused(what, why, hint, exit_code):
                     raise UsageError(what, why, hint, exit_code)
                 case c.Running(_, directory):
-                    raise UsageError(
-                        f"cluster {self.name} is already running",
-                        f"its data is in {directory}",
-                        "kcluster up -c OTHER",
-                    )
+                    what = f"cluster {self.name} is already running"
+                    raise UsageError(what, f"its data is in {directory}", command(name="OTHER"))
         raise UsageError("the supervisor ended before the cluster was up")
 
     # --- the end --------------------------------------------------------------------------

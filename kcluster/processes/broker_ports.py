@@ -20,6 +20,7 @@ from kcluster.processes.listeners import (
 )
 from kcluster.processes.ports import KeptPorts, port_holder, port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, list_clusters, read_cluster
+from kcluster.supervisor_client.wording import ANY_PORT, command
 
 FIRST_PORT = 19092
 PORT_BLOCK = 10
@@ -58,7 +59,7 @@ class BrokerPorts:
             raise UsageError(
                 f"cluster {cluster.name} has {counted(len(brokers), 'broker')}, not {count}",
                 "a broker can only be removed while the cluster runs, as its replicas move first",
-                f"kcluster up -c {cluster.name} starts all of them; then"
+                f"{command(name=cluster.name)} starts all of them; then"
                 f" kcluster remove-broker {brokers[-1].id} -c {cluster.name}",
             )
         ids = [broker.id for broker in brokers]
@@ -76,7 +77,7 @@ class BrokerPorts:
                 raise UsageError(
                     f"port {port} leaves no room for {counted(count, 'broker')}",
                     "ports end at 65535",
-                    f"kcluster up --port {FIRST_PORT}",
+                    command(port=FIRST_PORT),
                     exit_code=2,
                 )
             forget_places(cluster)
@@ -162,7 +163,7 @@ class BrokerPorts:
                 problem = broker_port_problem(cluster, port)
             if problem is not None:
                 self._give_up(cluster, ports)
-                return UsageError(problem, f"broker {id} needs it", "kcluster up --any-port")
+                return UsageError(problem, f"broker {id} needs it", ANY_PORT.text)
         return None
 
     def _give_up(self, cluster: ClusterFile, ports: Sequence[int]) -> None:
@@ -205,7 +206,7 @@ class BrokerPorts:
             own = ports_of(cluster, candidate)
             if max(own) < 65536 and taken.isdisjoint(own) and self._keep_all(cluster, [candidate]):
                 return candidate
-        raise UsageError(f"no free port above {port}", "", "kcluster up --any-port")
+        raise UsageError(f"no free port above {port}", "", ANY_PORT.text)
 
     def _keep_all(self, cluster: ClusterFile, ports: Sequence[int]) -> bool:
         """Reserve these ports if all are free. Otherwise reserves none and returns False."""

@@ -13,7 +13,6 @@ from __future__ import annotations
 import base64
 import copy
 import os
-import shlex
 import shutil
 from pathlib import Path
 
@@ -33,6 +32,7 @@ from kcluster.supervisor_client.find import (
     locate,
     read_cluster,
 )
+from kcluster.supervisor_client.wording import EPHEMERAL, command
 
 COPIES_NAMED = 1000
 
@@ -47,19 +47,17 @@ def find_place(
     is_recorded = wanted is not None and is_same_place(wanted, recorded)
     if is_data_missing(name) and not (is_recorded and was_deleted(name)):
         if wanted is not None and not is_recorded and not has_cluster(wanted):
-            raise data_missing(name, _command(free_name(name), wanted))
-        moved = "" if wanted is None else f" && {_command(name, wanted)}"
+            raise data_missing(name, command(name=free_name(name), directory=wanted))
+        moved = "" if wanted is None else f" && {command(name=name, directory=wanted)}"
         raise data_missing(name, f"kcluster forget -c {name}{moved}")
     if is_recorded:
         return recorded
     if remove_left_over(name):
         recorded = data_home() / name
     if (is_ephemeral or wanted is not None) and has_cluster(recorded):
-        raise UsageError(
-            f"cluster {name} is in {recorded}",
-            "a cluster has one directory",
-            _command(free_name(name), wanted) + (" --ephemeral" if is_ephemeral else ""),
-        )
+        hint = command(name=free_name(name), directory=wanted)
+        hint += EPHEMERAL.text if is_ephemeral else ""
+        raise UsageError(f"cluster {name} is in {recorded}", "a cluster has one directory", hint)
     if is_ephemeral:
         return make_directory(name, in_memory=in_memory)
     return wanted or recorded
@@ -71,7 +69,7 @@ def check_owner(name: str, directory: Path, known: ClusterFile) -> None:
         raise UsageError(
             f"{directory} belongs to cluster {known.name}",
             f"it cannot hold cluster {name} too",
-            f"kcluster up -c {known.name}",
+            command(name=known.name),
         )
 
 
@@ -99,7 +97,7 @@ def check_usable(name: str, directory: Path) -> None:
         raise UsageError(
             f"{directory} is not a directory",
             "a file has that name",
-            _command(name, directory.with_name(f"{directory.name}.d")),
+            command(name=name, directory=directory.with_name(f"{directory.name}.d")),
         )
     found = {entry.name for entry in directory.iterdir()}
     ours = {"lock", "logs", "cluster.json.tmp"}
@@ -110,7 +108,7 @@ def check_usable(name: str, directory: Path) -> None:
         raise UsageError(
             f"{directory} is not empty and has no cluster",
             f"it contains {', '.join(strangers[:3])}",
-            _command(name, directory / name),
+            command(name=name, directory=directory / name),
         )
 
 
@@ -139,8 +137,3 @@ def free_name(name: str) -> str:
     taken = {other for other, _ in list_recorded()}
     candidates = (f"{name[:60]}-{number}" for number in range(2, COPIES_NAMED))
     return next((each for each in candidates if each not in taken), "OTHER")
-
-
-def _command(name: str, directory: Path | None) -> str:
-    place = "" if directory is None else f" --dir {shlex.quote(str(directory))}"
-    return f"kcluster up -c {name}{place}"

@@ -12,6 +12,8 @@ import socket
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+import msgspec
+
 from kcluster.core.turn import Listener
 from kcluster.errors import UsageError
 from kcluster.model import address_text
@@ -24,6 +26,7 @@ from kcluster.supervisor_client.listeners import (
     parse_listen,
     split_hosts,
 )
+from kcluster.supervisor_client.wording import command, option
 from kcluster.wire.control import Up
 from kcluster.world import platform
 from kcluster.world.acceptor import Bind
@@ -116,7 +119,7 @@ def check_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
                 f"port {min(clash)} belongs to another listener" if clash else "ports end at 65535"
             )
             raise UsageError(
-                f"--listen {other.text}: its ports would be {min(own)} to {max(own)}",
+                f"{option('listen')} {other.text}: its ports would be {min(own)} to {max(own)}",
                 f"{what}; each broker has a port of its own on each listener",
                 f"kcluster up --listen {_elsewhere(other, ports)}",
                 2,
@@ -130,12 +133,24 @@ def _elsewhere(other: OtherListener, ports: Sequence[int]) -> str:
     return address_text(other.host, port) + (f"={advertised}" if advertised else "")
 
 
+def checked_listeners(up: Up) -> Up:
+    """The request with `host`, `advertise` and `listen` as cluster.json stores them. Raises
+    UsageError when one is not valid. An empty text in `listen` stands for no listener."""
+    return msgspec.structs.replace(
+        up,
+        host=None if up.host is None else ",".join(split_hosts(up.host)),
+        advertise=up.advertise and check_advertise(up.advertise),
+        listen=up.listen and [parse_listen(text).text for text in up.listen if text],
+    )
+
+
 def listen_as_asked(cluster: ClusterFile, up: Up) -> None:
-    """Replace the stored options with those of `up`. Raises UsageError for wrong ones."""
+    """Replace the stored options with those of `up`, which `checked_listeners` has returned. Raises
+    UsageError for addresses that this machine does not have."""
     if up.host is not None:
-        cluster.host = ",".join(split_hosts(up.host))
+        cluster.host = up.host
     if up.advertise is not None:
-        cluster.advertise = check_advertise(up.advertise)
+        cluster.advertise = up.advertise
     if up.has_containers is not None:
         cluster.has_containers = up.has_containers
     if up.listen is not None:
@@ -149,9 +164,9 @@ def listen_as_asked(cluster: ClusterFile, up: Up) -> None:
 
 def check_hosts(cluster: ClusterFile) -> None:
     """Raises UsageError when a listener has an address that this machine does not have."""
-    for option, host in (
-        *(("--host", host) for host in cluster.hosts),
-        *(("--listen", other.host) for other in cluster.listeners),
+    for name, host in (
+        *(("host", host) for host in cluster.hosts),
+        *(("listen", other.host) for other in cluster.listeners),
     ):
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
@@ -165,9 +180,9 @@ def check_hosts(cluster: ClusterFile) -> None:
             else:
                 why = error.strerror or str(error)
             raise UsageError(
-                f"{option} {host}: that is not an address of this machine",
+                f"{option(name)} {host}: that is not an address of this machine",
                 why,
-                "kcluster up --host 127.0.0.1, or --host 0.0.0.0 for all addresses",
+                f"{command(host='127.0.0.1')}, or {option('host')} 0.0.0.0 for all addresses",
             ) from None
 
 
@@ -184,7 +199,7 @@ def bridges() -> list[str]:
         # The virtual machines of a Mac forward to its loopback address.
         host = "0.0.0.0" if platform.IS_LINUX else "127.0.0.1"
         raise UsageError(
-            "--containers: there is no bridge of Docker or Podman on this machine",
+            f"{option('containers')}: there is no bridge of Docker or Podman on this machine",
             "Docker is not running, or its containers are in a virtual machine (Docker Desktop) "
             "or in a network of the user's own (rootless)",
             f"kcluster up --no-containers --listen {host}:29092=host.docker.internal",

@@ -28,7 +28,7 @@ from kcluster.processes.commands import Commands
 from kcluster.processes.control_server import ControlServer
 from kcluster.processes.deletion_watch import DeletionWatch
 from kcluster.processes.links import InUse
-from kcluster.processes.listeners import listen_as_asked, notes
+from kcluster.processes.listeners import checked_listeners, listen_as_asked, notes
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.small_files import open_log
 from kcluster.processes.spawner import Spawner
@@ -42,6 +42,7 @@ from kcluster.processes.workdir import (
     read_cluster,
 )
 from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.wording import command, option, worded_for
 from kcluster.wire import control as c
 from kcluster.wire.security import Security
 from kcluster.world.process_table import PidWatch
@@ -128,8 +129,15 @@ def serve(spawner: Spawner) -> int:
     # The starter may have written "stop" already. That is handled later.
     request, _, more = request.partition(b"\n")
     up = msgspec.json.decode(request, type=c.Up)
+    with worded_for(up.reader):
+        return _run(up, spawner, more)
+
+
+def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
+    """`more` is what the starter has written after its request."""
     starter = Starter()
     try:
+        up = checked_listeners(up)
         workdir = _claim_or_join(up, starter)
     except UsageError as error:
         starter.write(c.Refused(error.what, error.why, error.hint, error.exit_code))
@@ -160,7 +168,7 @@ def _disk_refusal(up: c.Up, error: OSError) -> c.Refused:
         f"{error.strerror or error}{where}",
         "TMPDIR=PATH, a directory on another disk"
         if up.is_ephemeral
-        else f"kcluster up -c {up.name} --dir PATH",
+        else command(name=up.name, directory="PATH"),
     )
 
 
@@ -255,7 +263,7 @@ def _security(up: c.Up, cluster: ClusterFile) -> Security:
     )
     if cluster.transport == "tcp" and (wanted.mechanisms or wanted.has_acls):
         raise UsageError(
-            "--transport tcp cannot be used with --auth or --acls",
+            f"--transport tcp cannot be used with {option('auth')} or {option('acls')}",
             "every user of this machine could connect to the ports between the cluster's processes,"
             " where nobody has to sign in",
             f"kcluster up -c {up.name} --transport ipc",
@@ -273,7 +281,7 @@ def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
         raise UsageError(
             f"the broker ids of cluster {up.name} begin at {cluster.first_id}, not {up.first_id}",
             f"its brokers are {ids}, and a broker keeps its id",
-            f"kcluster up -c OTHER --first-id {up.first_id}",
+            command(name="OTHER", first_id=up.first_id),
         )
     cluster.first_id = up.first_id
 
@@ -395,7 +403,7 @@ async def _supervise(
         workdir.withdraw()
         if not workdir.log_path(SUPERVISOR).exists():
             # The files of the cluster are deleted. What is left to look at is the machine.
-            longer = f"kcluster up --timeout {max(1, up.timeout_ms // 500)}s"
+            longer = command(timeout=max(1, up.timeout_ms // 500))
             refused = msgspec.structs.replace(
                 refused, hint=longer if was_too_slow else "kcluster doctor"
             )

@@ -52,6 +52,7 @@ from kcluster.supervisor_client.find import (
     read_cluster,
     security_dir,
 )
+from kcluster.supervisor_client.wording import command
 from kcluster.world import platform
 from kcluster.world.disk import delete_tree
 
@@ -392,9 +393,8 @@ def _lock(name: str, directory: Path) -> int:
             directory.mkdir(parents=True, exist_ok=True)
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            raise UsageError(
-                f"cannot use {directory}", error.strerror or "", "kcluster up --dir PATH"
-            ) from error
+            hint = command(directory="PATH")
+            raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -6,6 +6,7 @@ requests         Kafka's requests to a broker, over ZeroMQ
 cleanup          has the brokers delete old segments and compact logs at once
 listeners        the addresses on which brokers accept Kafka clients
 mechanisms       how Kafka clients sign in
+wording          names the options of a start in errors, for `up`, `run` and `Cluster`
 client_settings  what clients of other libraries need to connect as a user
 credentials      the requests that change a user's password
 passwords        the files with the passwords of a cluster's users

@@ -111,11 +111,13 @@ def security_dir(directory: Path) -> Path:
 
 def check_name(name: str) -> str:
     if not _NAME.fullmatch(name):
+        from kcluster.supervisor_client.wording import command  # noqa: PLC0415 - rarely needed
+
         raise UsageError(
             f"invalid cluster name {name!r}",
             "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
             " the first two",
-            "kcluster up -c dev",
+            command(name="dev"),
             exit_code=2,
         )
     return name

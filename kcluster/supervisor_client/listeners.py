@@ -7,6 +7,8 @@
 
 Broker 1 has the first port of each listener. The ports of the other brokers follow with the same
 distances as on the first listener.
+
+Every command imports this module, and only a start needs `wording.py`, so that is imported late.
 """
 
 from __future__ import annotations
@@ -24,8 +26,6 @@ WILDCARDS: Final = ("0.0.0.0", "::")
 
 _NAME = re.compile(r"[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9_])?\.?")
 _IPV6 = re.compile(r"[0-9a-fA-F:.]*:[0-9a-fA-F:.]*(%[a-zA-Z0-9_.-]+)?")
-
-LISTEN_HINT = "kcluster up --listen 0.0.0.0:29092=host.docker.internal"
 
 
 class OtherListener(msgspec.Struct):
@@ -57,13 +57,15 @@ def local_host(host: str) -> str:
 
 def split_hosts(text: str) -> list[str]:
     """Parse `--host`: addresses or names, returned without brackets. Raises UsageError."""
+    from kcluster.supervisor_client.wording import command, option  # noqa: PLC0415 - see above
+
     hosts = [_without_brackets(item.strip()) for item in text.split(",")]
     for host in hosts:
         if not _is_host(host):
             raise UsageError(
-                f"--host {text}: {host!r} is not an address",
+                f"{option('host')} {text}: {host!r} is not an address",
                 "it takes addresses of this machine without ports, separated by commas",
-                "kcluster up --host 127.0.0.1,192.168.1.5 --port 19092",
+                command(host="127.0.0.1,192.168.1.5", port=19092),
                 2,
             )
     return list(dict.fromkeys(hosts))
@@ -71,9 +73,12 @@ def split_hosts(text: str) -> list[str]:
 
 def check_advertise(text: str) -> str:
     """Parse `--advertise`: one name or address, or nothing. Raises UsageError."""
+    from kcluster.supervisor_client.wording import command, option  # noqa: PLC0415 - see above
+
     name = _without_brackets(text.strip())
     if not name:
         return ""
+    advertise = option("advertise")
     if "," in name:
         first, *others = (item.strip() for item in name.split(","))
         ports = range(29092, 65536, 10000)
@@ -81,24 +86,24 @@ def check_advertise(text: str) -> str:
             f"--listen 0.0.0.0:{port}={other}" for port, other in zip(ports, others, strict=False)
         )
         raise UsageError(
-            f"--advertise {text} names {1 + len(others)} hosts",
+            f"{advertise} {text} names {1 + len(others)} hosts",
             "a listener advertises one host, so each further one needs its own listener. Without "
-            "--advertise, each client receives the address to which it has connected",
+            f"{advertise}, each client receives the address to which it has connected",
             f"kcluster up --advertise {first} {listeners}",
             2,
         )
     if name in WILDCARDS:
         raise UsageError(
-            f"--advertise {name}: clients cannot connect to that address",
-            "without --advertise, each client receives the address to which it has connected",
-            f"kcluster up --host {name}",
+            f"{advertise} {name}: clients cannot connect to that address",
+            f"without {advertise}, each client receives the address to which it has connected",
+            command(host=name),
             2,
         )
     if not _is_host(name):
         raise UsageError(
-            f"--advertise {text} is not a host",
+            f"{advertise} {text} is not a host",
             "it takes a name or an address without a port, because each broker has its own port",
-            "kcluster up --advertise myhost; for other ports kcluster up --listen "
+            f"{command(advertise='myhost')}; for other ports kcluster up --listen "
             "0.0.0.0:29092=myhost:9092",
             2,
         )
@@ -115,7 +120,7 @@ def parse_listen(text: str) -> OtherListener:
         raise UsageError(
             f"--listen {text} is not ADDRESS:PORT=NAME",
             "brokers listen on ADDRESS, broker 1 on PORT, and clients receive NAME",
-            LISTEN_HINT,
+            "kcluster up --listen 0.0.0.0:29092=host.docker.internal",
             2,
         )
     return OtherListener(host, port, name, advertised_port)

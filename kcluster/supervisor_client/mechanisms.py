@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.errors import UsageError
+from kcluster.supervisor_client.wording import command, option
 
 SCRAM: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 
@@ -22,10 +23,10 @@ def parse_mechanisms(text: str) -> tuple[str, ...]:
         meant = SHORT_NAMES.get(name, (name,))
         if not set(meant) <= set(MECHANISMS) or (name == "NONE" and len(names) > 1):
             raise UsageError(
-                f"--auth {text} is not a list of mechanisms",
+                f"{option('auth')} {text} is not a list of mechanisms",
                 "it takes scram, scram-sha-256, scram-sha-512, plain and oauthbearer, separated by"
                 " commas, or none alone",
-                "kcluster up --auth scram",
+                command(auth="scram"),
                 2,
             )
         chosen.update(meant)

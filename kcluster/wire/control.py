@@ -15,6 +15,8 @@ an error.
 
 from __future__ import annotations
 
+from typing import Literal
+
 import msgspec
 
 from kcluster.wire.bus import ProcessState
@@ -65,6 +67,8 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     mechanisms: tuple[str, ...] | None = None
     """The SASL mechanisms; an empty tuple ends the sign-in."""
     has_acls: bool | None = None
+    reader: Literal["up", "run", "python"] = "up"
+    """In whose words a refusal names options: see `supervisor_client/wording.py`."""
 
 
 class Progress(msgspec.Struct, frozen=True, tag=True):

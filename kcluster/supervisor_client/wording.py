@@ -1,0 +1,127 @@
+"""Names the options of a start in errors, in the words of the reader who can change them.
+
+A cluster is started by `kcluster up`, by `kcluster run`, or by a Python program. Code that refuses
+a start writes `option("port")` and `command(port=19092)`, and these become:
+
+    up        --port    kcluster up --port 19092
+    run       --port    kcluster run --port 19092 -- COMMAND
+    python    port      Cluster(port=19092)
+
+A reader who lacks an option is told that of `kcluster up`.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final, Literal
+
+import msgspec
+
+from kcluster.errors import UsageError
+
+if TYPE_CHECKING:
+    from kcluster.config.start import Start
+
+Reader = Literal["up", "run", "python"]
+
+_reader: Final = ContextVar[Reader]("reader", default="up")
+
+
+class Words(msgspec.Struct, frozen=True):
+    """The same thing for each reader; empty for a reader who does not have it."""
+
+    up: str
+    run: str
+    python: str
+
+    @property
+    def text(self) -> str:
+        """The words of the present reader."""
+        return str(getattr(self, _reader.get()))
+
+
+OPTIONS: Final = {
+    "name": Words("-c", "--name", "name"),
+    "directory": Words("--dir", "", "directory"),
+    "port": Words("--port", "--port", "port"),
+    "host": Words("--host", "--host", "host"),
+    "advertise": Words("--advertise", "--advertise", "advertise"),
+    "listen": Words("--listen", "", ""),
+    "containers": Words("--containers", "", ""),
+    "first_id": Words("--first-id", "--first-id", "first_id"),
+    "racks": Words("--racks", "--racks", "racks"),
+    "topic": Words("--topic", "--topic", ""),
+    "tls": Words("--tls", "--tls", "tls"),
+    "auth": Words("--auth", "--auth", "auth"),
+    "acls": Words("--acls", "--acls", "acls"),
+    "timeout": Words("--timeout", "--timeout", "timeout"),
+}
+
+ANY_PORT: Final = Words(
+    "kcluster up --any-port",
+    "kcluster run -- COMMAND, without --port",
+    "Cluster() without the argument port",
+)
+
+EPHEMERAL: Final = Words(" --ephemeral", "", "")
+"""Follows a `command` for a cluster without a directory, which is the default of the others."""
+
+CONFIG_EXAMPLE: Final = Words(
+    "kcluster up -X num.partitions=3",
+    "kcluster run -X num.partitions=3 -- COMMAND",
+    'Cluster(config={"num.partitions": 3})',
+)
+
+
+@contextmanager
+def worded_for(reader: Reader) -> Iterator[None]:
+    """Errors that arise in the block are for this reader. Elsewhere, they are for `kcluster up`."""
+    before = _reader.set(reader)
+    try:
+        yield
+    finally:
+        _reader.reset(before)
+
+
+def option(name: str) -> str:
+    """What the reader calls one of `OPTIONS`."""
+    return OPTIONS[name].text or f"kcluster up {OPTIONS[name].up}"
+
+
+def command(**values: object) -> str:
+    """How the reader starts a cluster with these `OPTIONS`. Values that are None are left out, and
+    `timeout` is in seconds."""
+    given = {name: value for name, value in values.items() if value is not None}
+    reader = _reader.get() if all(OPTIONS[name].text for name in given) else "up"
+    words = []
+    for name, value in given.items():
+        if reader == "python":
+            words.append(f"{name}={value}" if isinstance(value, int) else f'{name}="{value}"')
+        else:
+            text = f"{value}s" if name == "timeout" else shlex.quote(str(value))
+            words += [getattr(OPTIONS[name], reader), text]
+    if reader == "python":
+        return f"Cluster({', '.join(words)})"
+    return " ".join(["kcluster", reader, *words]) + (" -- COMMAND" if reader == "run" else "")
+
+
+def checked_configs(given: Mapping[str, str]) -> Start:
+    """Check the broker configs of a start. Raises UsageError when some are not accepted.
+
+    The definitions of configs quote the options of `kcluster up` that take their place, because
+    the manual and Kafka's tools show them, too. The error quotes those of the reader."""
+    from kcluster.config.start import checked_start  # noqa: PLC0415 - most starts have no configs
+
+    try:
+        return checked_start(given, CONFIG_EXAMPLE.text)
+    except UsageError as error:
+        why = error.why
+        for name, words in OPTIONS.items():
+            whole = Words(f"kcluster up {words.up}", f"kcluster run {words.run}", name)
+            if words.text:
+                why = why.replace(f"`{whole.up}", f"`{whole.text}")
+            why = why.replace(f"`{words.up}`", f"`{option(name)}`")
+        raise UsageError(error.what, why, error.hint, error.exit_code) from None

@@ -1,0 +1,57 @@
+"""Errors of a start name what their reader can change."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from kcluster.errors import UsageError
+from kcluster.supervisor_client.listeners import split_hosts
+from kcluster.supervisor_client.wording import checked_configs, command, option, worded_for
+
+
+def for_each_reader(words: Callable[[], str]) -> list[str]:
+    found = [words()]
+    for reader in ("run", "python"):
+        with worded_for(reader):
+            found.append(words())
+    return found
+
+
+def refusal(check: Callable[[], object]) -> UsageError:
+    with pytest.raises(UsageError) as refused:
+        check()
+    return refused.value
+
+
+def test_a_command_has_the_options_of_its_reader() -> None:
+    assert for_each_reader(lambda: command(name="dev-2", directory=None, timeout=60)) == [
+        "kcluster up -c dev-2 --timeout 60s",
+        "kcluster run --name dev-2 --timeout 60s -- COMMAND",
+        'Cluster(name="dev-2", timeout=60)',
+    ]
+
+
+def test_a_reader_who_lacks_an_option_is_told_that_of_up() -> None:
+    assert for_each_reader(lambda: option("listen")) == ["--listen", *["kcluster up --listen"] * 2]
+    assert for_each_reader(lambda: command(directory="/my data")) == [
+        *["kcluster up --dir '/my data'"] * 2,
+        'Cluster(directory="/my data")',
+    ]
+
+
+def test_a_refused_config_names_the_options_that_take_its_place() -> None:
+    assert for_each_reader(
+        lambda: refusal(lambda: checked_configs({"listeners": "A://:1"})).why
+    ) == [
+        "`kcluster up --port`, `--host` and `--listen` set it.",
+        "`kcluster run --port`, `--host` and `kcluster up --listen` set it.",
+        "`port`, `host` and `kcluster up --listen` set it.",
+    ]
+
+
+def test_a_value_that_looks_like_an_option_is_shown_as_it_was_given() -> None:
+    with worded_for("python"):
+        error = refusal(lambda: split_hosts("--port"))
+    assert error.what == "host --port: '--port' is not an address"
