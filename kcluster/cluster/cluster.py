@@ -125,8 +125,8 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
             match LINES.decode(text):
                 case c.Progress("up", bootstrap=bootstrap, text=directory):
                     return bootstrap, Path(directory)
-                case c.Refused(what, why, hint, exit_code):
-                    raise UsageError(what, why, hint, exit_code)
+                case c.Refused() as refused:
+                    raise refused.error()
                 case c.Running(_, directory):
                     what = f"cluster {self.name} is already running"
                     raise UsageError(what, f"its data is in {directory}", command(name="OTHER"))

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR
 from kcluster.processes.waiting import now_ms
 from kcluster.wire import control as c
@@ -39,14 +40,15 @@ class ClockCommands:
         self._lock = asyncio.Lock()
         self._number = 0
 
-    async def advance(self, command: c.AdvanceClock) -> c.Answer:
+    async def advance(self, command: c.AdvanceClock) -> c.ClockAdvanced:
+        """Raises UsageError when the clock cannot be moved."""
         supervisor = self._supervisor
         name = supervisor.workdir.cluster.name
         coordinator = supervisor.processes[COORDINATOR]
         deadline = now_ms() + command.timeout_ms
         if coordinator.state not in ALIVE:
             repair = "resume-broker" if coordinator.state == "paused" else "start-broker"
-            return c.Refused(
+            raise UsageError(
                 "the clock was not moved",
                 f"the coordinator keeps it, and is {coordinator.state}",
                 f"kcluster {repair} --coordinator -c {name}",
@@ -57,12 +59,12 @@ class ClockCommands:
             is_silent = await self._ask([COORDINATOR], 0, deadline)
             ahead_ms = coordinator.ahead_ms + command.by_ms
             if ahead_ms > MOST_MS:
-                return c.Refused(
+                raise UsageError(
                     "the clock was not moved", "it can be at most 100 years ahead",
                     f"kcluster clock advance 7d -c {name}", exit_code=2,
                 )  # fmt: skip
             if is_silent or await self._ask([COORDINATOR], ahead_ms, deadline):
-                return c.Refused(
+                raise UsageError(
                     "the clock may not have been moved",
                     f"the coordinator has not answered; it is {coordinator.state}",
                     f"kcluster status -c {name}",

@@ -12,11 +12,10 @@ import signal
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 import msgspec
 
-from kcluster.errors import EXIT_UNKNOWN, UsageError
+from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, UsageError
 from kcluster.model import COORDINATOR, process_meant
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.clock import ClockCommands
@@ -28,7 +27,7 @@ from kcluster.processes.waiting import now_ms
 from kcluster.processes.workdir import process_name
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
-from kcluster.wire.faults import ActiveFault, DiskFault
+from kcluster.wire.faults import DiskFault
 from kcluster.world import process_table
 
 DEADLY = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGABRT)
@@ -64,59 +63,56 @@ class Commands:
         self._on_events(events)
 
     async def carry_out(self, command: c.Command) -> c.Answer:
+        """The method of a command refuses it by raising UsageError."""
+        try:
+            return await self._carry_out(command)
+        except UsageError as error:
+            return c.Refused.of(error)
+        except StartFailed as failed:
+            return self._not_started(failed)
+
+    async def _carry_out(self, command: c.Command) -> c.Answer:
         supervisor = self._supervisor
         if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
-            return c.Refused(
-                "the cluster is being stopped", "", f"kcluster up -c {self._name}", exit_code=3
-            )
+            raise UsageError("the cluster is being stopped", "", self._hint("up"), EXIT_NOT_RUNNING)
         if ids := getattr(command, "ids", None):
             ids = [process_meant(id, supervisor.processes) for id in ids]
-            named = [*ids, *getattr(command, "paused", ())]
-            if unknown := [id for id in named if id not in supervisor.processes]:
-                return self._unknown(unknown)
+            self._check_known([*ids, *getattr(command, "paused", ())])
             command = msgspec.structs.replace(command, ids=ids)
-        try:
-            match command:
-                case c.Describe():
-                    return self.describe()
-                case c.Kill():
-                    return await self._kill(command)
-                case c.Start():
-                    return await self._start(command)
-                case c.Stop():
-                    return await self._stop(command)
-                case c.Restart():
-                    await self._stop(c.Stop(command.ids, command.timeout_ms))
-                    return await self._start(c.Start(command.ids, command.timeout_ms))
-                case c.Pause():
-                    return self._pause(command)
-                case c.Resume():
-                    return self._resume(command)
-                case c.SetFault():
-                    return await self._set_fault(command)
-                case c.Heal():
-                    return await self._heal(command)
-                case c.AddBroker():
-                    return await self._add(command)
-                case c.RemoveBroker():
-                    return await self._remove(command)
-                case c.SaveSnapshot() | c.RestoreSnapshot():
-                    return await self._snapshots.carry_out(command)
-                case c.AdvanceClock():
-                    return await self._clock.advance(command)
-                case c.Down():
-                    await supervisor.down(command.timeout_ms, is_forced=command.is_forced)
-                    self.ended.set()
-                    return c.Done(sorted(supervisor.processes))
-                case c.Follow():
-                    return c.NewEvents(self.events_after(command.after))
-                case c.Watch():
-                    return self.describe()
-        except StartFailed as failed:
-            log = supervisor.workdir.log_path(failed.process.id)
-            coordinator = supervisor.processes[COORDINATOR]
-            faults = supervisor.faults.of(failed.process.id)
-            return _not_started(failed, coordinator, faults, log, self._name)
+        match command:
+            case c.Describe() | c.Watch():
+                return self.describe()
+            case c.Kill():
+                return await self._kill(command)
+            case c.Start():
+                return await self._start(command)
+            case c.Stop():
+                return await self._stop(command)
+            case c.Restart():
+                await self._stop(c.Stop(command.ids, command.timeout_ms))
+                return await self._start(c.Start(command.ids, command.timeout_ms))
+            case c.Pause():
+                return self._pause(command)
+            case c.Resume():
+                return self._resume(command)
+            case c.SetFault():
+                return await self._set_fault(command)
+            case c.Heal():
+                return await self._heal(command)
+            case c.AddBroker():
+                return await self._add(command)
+            case c.RemoveBroker():
+                return await self._remove(command)
+            case c.SaveSnapshot() | c.RestoreSnapshot():
+                return await self._snapshots.carry_out(command)
+            case c.AdvanceClock():
+                return await self._clock.advance(command)
+            case c.Down():
+                await supervisor.down(command.timeout_ms, is_forced=command.is_forced)
+                self.ended.set()
+                return c.Done(sorted(supervisor.processes))
+            case c.Follow():
+                return c.NewEvents(self.events_after(command.after))
 
     def recoveries(self) -> list[c.Recovery]:
         """The progress of brokers that are recovering their logs."""
@@ -125,30 +121,6 @@ class Commands:
             for process in self._supervisor.processes.values()
             if process.recovered is not None and process.has_process
         ]
-
-    @property
-    def _name(self) -> str:
-        return self._supervisor.workdir.cluster.name
-
-    def _unknown(self, ids: list[int]) -> c.Refused:
-        valid = [str(id) for id in sorted(self._supervisor.processes) if id != COORDINATOR]
-        return c.Refused(
-            f"no broker {', '.join(map(str, ids))} in cluster {self._name}",
-            f"its brokers are {', '.join(valid)}",
-            f"kcluster status -c {self._name}",
-            exit_code=EXIT_UNKNOWN,
-        )
-
-    def _without_faulty_disks(self) -> c.Refused | None:
-        """The answer to a command that needs disks with faults, where they cannot have any."""
-        if has_faulty_disks(self._supervisor.workdir.cluster.options):
-            return None
-        return c.Refused(
-            "the disks of this cluster cannot have faults",
-            f"it was started with {FAULT_INJECTION}=false",
-            f"kcluster down -c {self._name}, then"
-            f" kcluster up -c {self._name} -X {FAULT_INJECTION}=true",
-        )
 
     def describe(self) -> c.Description:
         supervisor = self._supervisor
@@ -191,14 +163,12 @@ class Commands:
 
     # --- commands -------------------------------------------------------------------------
 
-    async def _kill(self, command: c.Kill) -> c.Answer:
+    async def _kill(self, command: c.Kill) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
-        idle = [processes[id] for id in command.ids if not processes[id].has_process]
-        if idle:
-            return _not_running(idle[0], self._name)
-        if command.loses_power and (refused := self._without_faulty_disks()):
-            return refused
+        self._living(command.ids)
+        if command.loses_power:
+            self._check_faulty_disks()
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         try:
             for process in paused:
@@ -240,17 +210,14 @@ class Commands:
                     supervisor.restart_later(id, command.restart_after_ms)
         return c.Done(command.ids, moments)
 
-    async def _start(self, command: c.Start) -> c.Answer:
+    async def _start(self, command: c.Start) -> c.Done:
         supervisor = self._supervisor
         deadline = now_ms() + command.timeout_ms
         started = [supervisor.processes[id] for id in command.ids]
         for process in started:
             if process.state == "paused":
-                return c.Refused(
-                    f"{process_name(process.id)} is paused, not stopped",
-                    "",
-                    f"kcluster resume-broker {process.id} -c {self._name}",
-                )
+                hint = self._hint(f"resume-broker {process.id}")
+                raise UsageError(f"{process_name(process.id)} is paused, not stopped", "", hint)
         under_way = [process.id for process in started if process.state == "starting"]
         await self._launch(started)
         moments = [_moment("started", process) for process in started]
@@ -273,7 +240,7 @@ class Commands:
         idle = [each for each in processes if not each.has_process and each.state != "starting"]
         await asyncio.gather(*map(self._supervisor.launch, idle))
 
-    async def _stop(self, command: c.Stop) -> c.Answer:
+    async def _stop(self, command: c.Stop) -> c.Done:
         supervisor = self._supervisor
         moments = []
         alive = [id for id in command.ids if supervisor.processes[id].has_process]
@@ -296,60 +263,39 @@ class Commands:
         moments += [_death(supervisor.processes[id]) for id in alive]
         return c.Done(command.ids, moments)
 
-    def _pause(self, command: c.Pause) -> c.Answer:
-        supervisor = self._supervisor
-        for id in command.ids:
-            process = supervisor.processes[id]
-            if not process.has_process:
-                return _not_running(process, self._name)
-        for id in command.ids:
-            supervisor.pause(supervisor.processes[id], command.for_ms)
-        return c.Done(
-            command.ids, [_moment("paused", supervisor.processes[i]) for i in command.ids]
-        )
+    def _pause(self, command: c.Pause) -> c.Done:
+        processes = self._living(command.ids)
+        for process in processes:
+            self._supervisor.pause(process, command.for_ms)
+        return c.Done(command.ids, [_moment("paused", process) for process in processes])
 
-    def _resume(self, command: c.Resume) -> c.Answer:
-        supervisor = self._supervisor
-        for id in command.ids:
-            process = supervisor.processes[id]
-            if not process.has_process:
-                return _not_running(process, self._name)
-        for id in command.ids:
-            self._wake(supervisor.processes[id])
-        return c.Done(
-            command.ids, [_moment("resumed", supervisor.processes[i]) for i in command.ids]
-        )
+    def _resume(self, command: c.Resume) -> c.Done:
+        processes = self._living(command.ids)
+        for process in processes:
+            self._wake(process)
+        return c.Done(command.ids, [_moment("resumed", process) for process in processes])
 
-    async def _set_fault(self, command: c.SetFault) -> c.Answer:
+    async def _set_fault(self, command: c.SetFault) -> c.Done:
         supervisor = self._supervisor
         fault = command.fault.of_processes(supervisor.processes)
-        if unknown := [id for id in fault.ids if id not in supervisor.processes]:
-            return self._unknown(unknown)
-        try:
-            fault.check()
-            if isinstance(fault, DiskFault) and (answer := self._without_faulty_disks()):
-                return answer
-            shown = supervisor.faults.begin(fault, command.for_ms)
-        except UsageError as refused:
-            return c.Refused(refused.what, refused.why, refused.hint, refused.exit_code)
+        self._check_known(fault.ids)
+        fault.check()
+        if isinstance(fault, DiskFault):
+            self._check_faulty_disks()
+        shown = supervisor.faults.begin(fault, command.for_ms)
         await supervisor.faults.confirmed()
         return c.Done(fault.ids, faults=[shown])
 
-    async def _heal(self, command: c.Heal, how: str = "healed") -> c.Answer:
+    async def _heal(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor
         faults = supervisor.faults
-        if command.numbers:
-            if unknown := [each for each in command.numbers if not 0 < each <= faults.last_number]:
-                active = ", ".join(str(each.number) for each in faults.shown)
-                return c.Refused(
-                    f"there is no fault {unknown[0]}",
-                    f"active faults: {active}" if active else "no fault is active",
-                    f"kcluster fault ls -c {self._name}",
-                    exit_code=EXIT_UNKNOWN,
-                )
-            healed = faults.end(command.numbers, "FaultHealed", how)
-        else:
-            healed = faults.end_all("FaultHealed", how)
+        if unknown := [each for each in command.numbers if not 0 < each <= faults.last_number]:
+            active = ", ".join(str(each.number) for each in faults.shown)
+            why = f"active faults: {active}" if active else "no fault is active"
+            hint = self._hint("fault ls")
+            raise UsageError(f"there is no fault {unknown[0]}", why, hint, EXIT_UNKNOWN)
+        numbers = command.numbers or [each.number for each in faults.shown]
+        healed = faults.end(numbers, "FaultHealed", how)
         await faults.confirmed()
         processes = supervisor.processes.values()
         is_all = not command.numbers
@@ -377,36 +323,32 @@ class Commands:
 
     async def _fault_over(self, number: int) -> None:
         """The time of a fault is over. A broker that does not start again reports that itself."""
-        with contextlib.suppress(StartFailed):
+        with contextlib.suppress(StartFailed, UsageError):
             await self._heal(c.Heal([number]), "its time is over")
 
-    async def _add(self, command: c.AddBroker) -> c.Answer:
+    async def _add(self, command: c.AddBroker) -> c.Done:
         supervisor = self._supervisor
         broker = supervisor.workdir.add_broker(command.rack)
         supervisor.workdir.save()
         supervisor.processes[broker.id] = ServerProcess(broker.id)
         return await self._start(c.Start([broker.id], command.timeout_ms))
 
-    async def _remove(self, command: c.RemoveBroker) -> c.Answer:
+    async def _remove(self, command: c.RemoveBroker) -> c.Done:
         supervisor = self._supervisor
         if len(supervisor.processes) - len(set(command.ids)) < 2:
-            return c.Refused(
-                "the last broker cannot be removed",
-                "a cluster needs at least one broker",
-                f"kcluster purge -c {self._name}",
-            )
+            why = "a cluster needs at least one broker"
+            raise UsageError("the last broker cannot be removed", why, self._hint("purge"))
         done = await self._stop(c.Stop(command.ids, command.timeout_ms))
         # Removing a broker deletes its data, so metadata must say first that it has no replicas.
         held = await supervisor.metadata.replicas_of(command.ids, now_ms() + command.timeout_ms)
         if held is None or held:
             named = ", ".join(map(str, command.ids))
-            return c.Refused(
-                f"broker {named} cannot be removed",
-                "the coordinator does not answer"
-                if held is None
-                else f"it still has a replica of {held[0]}",
-                f"kcluster status -c {self._name}",
+            why = (
+                f"it still has a replica of {held[0]}"
+                if held
+                else "the coordinator does not answer"
             )
+            raise UsageError(f"broker {named} cannot be removed", why, self._hint("status"))
         for id in command.ids:
             supervisor.remove(id)
         return done
@@ -414,6 +356,55 @@ class Commands:
     def _wake(self, process: ServerProcess) -> None:
         if process.state == "paused":
             self._supervisor.resume(process)
+
+    # --- refusals -------------------------------------------------------------------------
+
+    def _hint(self, words: str) -> str:
+        """A command line for this cluster."""
+        return f"kcluster {words} -c {self._supervisor.workdir.cluster.name}"
+
+    def _check_known(self, ids: list[int]) -> None:
+        """Raises UsageError unless the cluster has all these processes."""
+        processes, name = self._supervisor.processes, self._supervisor.workdir.cluster.name
+        if unknown := ", ".join(str(id) for id in ids if id not in processes):
+            valid = ", ".join(str(id) for id in sorted(processes) if id != COORDINATOR)
+            what = f"no broker {unknown} in cluster {name}"
+            raise UsageError(what, f"its brokers are {valid}", self._hint("status"), EXIT_UNKNOWN)
+
+    def _living(self, ids: list[int]) -> list[ServerProcess]:
+        """The processes with these ids. Raises UsageError when one has ended."""
+        found = [self._supervisor.processes[id] for id in ids]
+        for process in found:
+            if not process.has_process:
+                why = f"it is {process.state}"
+                if process.state == "failed" and process.last_end:
+                    why = f"it has failed ({process.last_end})"
+                hint = self._hint(_start_command(process))
+                raise UsageError(f"{_process_name(process)} is not running", why, hint)
+        return found
+
+    def _check_faulty_disks(self) -> None:
+        """Raises UsageError when the disks of this cluster cannot have faults."""
+        if not has_faulty_disks(self._supervisor.workdir.cluster.options):
+            raise UsageError(
+                "the disks of this cluster cannot have faults",
+                f"it was started with {FAULT_INJECTION}=false",
+                f"{self._hint('down')}, then {self._hint('up')} -X {FAULT_INJECTION}=true",
+            )
+
+    def _not_started(self, failed: StartFailed) -> c.Refused:
+        """A broker has to register with the coordinator before it is ready. So a coordinator that
+        does not run, or a fault of the broker, is named as the reason."""
+        supervisor, process = self._supervisor, failed.process
+        coordinator = supervisor.processes[COORDINATOR]
+        what = f"{_process_name(process)} did not start"
+        if faults := supervisor.faults.of(process.id):
+            why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
+            return c.Refused(what, why, self._hint(f"heal {faults[0].number}"))
+        if process is coordinator or coordinator.state == "running":
+            return c.Refused(what, failed.reason, f"tail {supervisor.workdir.log_path(process.id)}")
+        why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
+        return c.Refused(what, why, self._hint(_start_command(coordinator)))
 
 
 def _moment(event: str, process: ServerProcess) -> c.Moment:
@@ -424,39 +415,9 @@ def _death(process: ServerProcess) -> c.Moment:
     return c.Moment("died", process.id, process.incarnation, process.ended_ns)
 
 
-# --- refusals -----------------------------------------------------------------------------
-
-
-def _not_running(process: ServerProcess, cluster: str) -> c.Refused:
-    is_by_itself = process.state == "failed" and process.last_end
-    why = f"it has failed ({process.last_end})" if is_by_itself else f"it is {process.state}"
-    return c.Refused(
-        f"{_process_name(process)} is not running", why, f"{_start_command(process)} -c {cluster}"
-    )
-
-
-def _not_started(
-    failed: StartFailed,
-    coordinator: ServerProcess,
-    faults: Sequence[ActiveFault],
-    log: Path,
-    cluster: str,
-) -> c.Refused:
-    """A broker has to register with the coordinator before it is ready. So a coordinator that does
-    not run, or a fault of the broker, is named as the reason."""
-    what = f"{_process_name(failed.process)} did not start"
-    if faults:
-        why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
-        return c.Refused(what, why, f"kcluster heal {faults[0].number} -c {cluster}")
-    if failed.process is coordinator or coordinator.state == "running":
-        return c.Refused(what, failed.reason, f"tail {log}")
-    why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
-    return c.Refused(what, why, f"{_start_command(coordinator)} -c {cluster}")
-
-
 def _process_name(process: ServerProcess) -> str:
     return "the coordinator" if process.id == COORDINATOR else f"broker {process.id}"
 
 
 def _start_command(process: ServerProcess) -> str:
-    return f"kcluster start-broker {'--coordinator' if process.id == COORDINATOR else process.id}"
+    return f"start-broker {'--coordinator' if process.id == COORDINATOR else process.id}"

@@ -44,16 +44,14 @@ class Snapshots:
         self._lock = asyncio.Lock()
         self._seals = 0
 
-    async def carry_out(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Answer:
-        """Raises StartFailed when a process does not start after a restore."""
+    async def carry_out(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Done:
+        """Raises UsageError when the command is refused, and StartFailed when a process does not
+        start after a restore."""
         async with self._lock:
-            try:
-                if isinstance(command, c.SaveSnapshot):
-                    await self._save(command.name, now_ms() + command.timeout_ms)
-                else:
-                    await self._restore(command.name, command.timeout_ms)
-            except UsageError as refused:
-                return c.Refused(refused.what, refused.why, refused.hint, refused.exit_code)
+            if isinstance(command, c.SaveSnapshot):
+                await self._save(command.name, now_ms() + command.timeout_ms)
+            else:
+                await self._restore(command.name, command.timeout_ms)
         return c.Done(sorted(self._supervisor.processes))
 
     # --- save -----------------------------------------------------------------------------

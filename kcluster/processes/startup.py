@@ -15,7 +15,6 @@ import select
 import signal
 import time
 import traceback
-from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -72,35 +71,22 @@ class Starter:
         self._begin_ns = time.monotonic_ns()
 
     def write(self, line: c.Line) -> None:
-        if isinstance(line, c.Progress) and line.event != "up" and not _has_room():
-            return
+        """A line about progress gets its `elapsed_ms` here."""
+        if isinstance(line, c.Progress):
+            if line.event != "up" and not _has_room():
+                return
+            elapsed_ms = round((time.monotonic_ns() - self._begin_ns) / 1e6, 1)
+            line = msgspec.structs.replace(line, elapsed_ms=elapsed_ms)
         with contextlib.suppress(OSError):
             os.write(1, msgspec.json.encode(line) + b"\n")
 
-    def progress(
-        self,
-        event: str,
-        id: int = -1,
-        text: str = "",
-        bootstrap: str = "",
-        notes: Sequence[str] = (),
-    ) -> None:
-        elapsed_ms = (time.monotonic_ns() - self._begin_ns) / 1e6
-        self.write(c.Progress(event, id, text, round(elapsed_ms, 1), bootstrap, list(notes)))
+    def ready(self, process: ServerProcess) -> None:
+        self.write(c.Progress("ready", process.id, f"pid {process.pid}"))
 
     def recovering(self, process: ServerProcess) -> None:
         if process.recovered is not None:
             done, total = process.recovered
-            elapsed_ms = (time.monotonic_ns() - self._begin_ns) / 1e6
-            self.write(
-                c.Progress(
-                    "recovering",
-                    process.id,
-                    elapsed_ms=elapsed_ms,
-                    done_bytes=done,
-                    total_bytes=total,
-                )
-            )
+            self.write(c.Progress("recovering", process.id, done_bytes=done, total_bytes=total))
 
     def hang_up(self) -> None:
         """Close our output, so that a starter that reads to its end goes on."""
@@ -140,7 +126,7 @@ def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
         up = checked_listeners(up)
         workdir = _claim_or_join(up, starter)
     except UsageError as error:
-        starter.write(c.Refused(error.what, error.why, error.hint, error.exit_code))
+        starter.write(c.Refused.of(error))
         return error.exit_code
     except OSError as error:
         starter.write(_disk_refusal(up, error))
@@ -197,7 +183,7 @@ def _claim_or_join(up: c.Up, starter: Starter) -> Workdir | c.Running | None:
             if waited_s > TOLD_AFTER_S and not has_told:
                 has_told = True
                 text = f"waiting for pid {pid}, which starts or ends cluster {up.name}"
-                starter.progress("waiting", text=text)
+                starter.write(c.Progress("waiting", text=text))
         if select.select([0], [], [], JOIN_POLL_S)[0]:
             return None  # the starter has written "stop", or has ended
 
@@ -367,9 +353,7 @@ async def _supervise(
     deletion_watch = DeletionWatch(supervisor, commands, control, loop)
     stops = _StopRequests(supervisor, commands, loop)
     stops.listen(in_foreground=not up.is_detached)
-    supervisor.on_ready = lambda process: starter.progress(
-        "ready", process.id, f"pid {process.pid}"
-    )
+    supervisor.on_ready = starter.ready
     supervisor.on_recovery = starter.recovering
     refused = None
     was_too_slow = False
@@ -381,9 +365,8 @@ async def _supervise(
         shown = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
         if cluster.security.text:
             shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
-        starter.progress(
-            "up", text=str(workdir.directory), bootstrap=cluster.bootstrap, notes=shown
-        )
+        directory = str(workdir.directory)
+        starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=shown))
     except StartFailed as failed:
         refused = _start_refusal(failed, workdir)
         was_too_slow = failed.process.has_process
@@ -410,7 +393,7 @@ async def _supervise(
     if problem := refused or deletion_watch.problem:
         starter.write(problem)
         return 1
-    starter.progress("stopped")
+    starter.write(c.Progress("stopped"))
     return 0
 
 

@@ -176,7 +176,7 @@ class ControlClient:
                 continue
             answer = answered.answer
             if isinstance(answer, c.Refused):
-                raise UsageError(answer.what, answer.why, answer.hint, answer.exit_code)
+                raise answer.error()
             assert isinstance(answer, c.NewEvents)
             heard_at = clock.monotonic()
             new = [event for event in answer.events if event.seq > after]
@@ -217,7 +217,7 @@ class ControlClient:
             self.on_working(answered.answer)
         answer = answered.answer
         if isinstance(answer, c.Refused):
-            raise UsageError(answer.what, answer.why, answer.hint, answer.exit_code)
+            raise answer.error()
         return answer
 
     def _late(self, timeout_ms: int) -> ControlTimeout:

@@ -19,6 +19,7 @@ from typing import Literal
 
 import msgspec
 
+from kcluster.errors import UsageError
 from kcluster.wire.bus import ProcessState
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import ActiveFault, Fault
@@ -98,6 +99,13 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
     why: str = ""
     hint: str = ""
     exit_code: int = 1
+
+    @classmethod
+    def of(cls, error: UsageError) -> Refused:
+        return cls(error.what, error.why, error.hint, error.exit_code)
+
+    def error(self) -> UsageError:
+        return UsageError(self.what, self.why, self.hint, self.exit_code)
 
 
 class Running(msgspec.Struct, frozen=True, tag=True):

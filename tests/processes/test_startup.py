@@ -16,9 +16,10 @@ from kcluster.wire.control import Up
 WRITER = """
 import os, sys
 from kcluster.processes.startup import Starter
+from kcluster.wire.control import Progress
 starter = Starter()
 for _ in range(5_000):
-    starter.progress("ready", 1)
+    starter.write(Progress("ready", 1))
 print("goes on", file=sys.stderr)
 """
 
