@@ -19,6 +19,7 @@ from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, TopicPartition, address_text
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names
 from kcluster.wire import control as c
 
 if TYPE_CHECKING:
@@ -58,9 +59,11 @@ def brokers(control: ControlClient) -> list[int]:
     return [info.state.id for info in control.describe().processes if info.state.id >= 0]
 
 
-def process_names(ids: list[int]) -> str:
-    names = [f"broker {id}" if id != COORDINATOR else "the coordinator" for id in ids]
-    return ", ".join(names)
+def _carry_out(control: ControlClient, command: ProcessCommand) -> None:
+    """Send the command, and print the state of its processes afterwards."""
+    with recoveries_shown(control):
+        control.command(command)
+    output.tick(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
 
 
 def partition_state(
@@ -107,9 +110,7 @@ def start_broker(
     with connect(cluster) as control:
         chosen = selected(control, ids, coordinator=coordinator)
         chosen += [id for id in brokers(control) if all and id not in chosen]
-        with recoveries_shown(control):
-            control.command(c.Start(chosen, milliseconds(timeout)))
-        output.tick(f"{process_names(chosen)}: running")
+        _carry_out(control, c.Start(chosen, milliseconds(timeout)))
 
 
 @app.command(name="stop-broker")
@@ -125,9 +126,7 @@ def stop_broker(
     """
     check_ids(ids, "stop-broker")
     with connect(cluster) as control:
-        chosen = selected(control, ids)
-        control.command(c.Stop(chosen, milliseconds(timeout)))
-        output.tick(f"{process_names(chosen)}: stopped")
+        _carry_out(control, c.Stop(selected(control, ids), milliseconds(timeout)))
 
 
 @app.command(name="restart-broker")
@@ -145,11 +144,7 @@ def restart_broker(
     check_ids(ids, "restart-broker", is_enough=coordinator)
     with connect(cluster) as control:
         chosen = selected(control, ids, coordinator=coordinator)
-        with recoveries_shown(control):
-            done = control.command(
-                c.Restart(chosen, milliseconds(timeout)), 2 * milliseconds(timeout) + 5_000
-            )
-        output.tick(f"{process_names(done.ids)}: running")
+        _carry_out(control, c.Restart(chosen, milliseconds(timeout)))
 
 
 @app.command(name="pause-broker")
@@ -181,8 +176,7 @@ def pause_broker(
         chosen = selected(control, ids, coordinator=coordinator)
         if followers_of is not None:
             chosen += [id for id in _followers_of(control, followers_of) if id not in chosen]
-        control.command(c.Pause(chosen, for_ms))
-        output.tick(f"{process_names(chosen)}: paused")
+        _carry_out(control, c.Pause(chosen, for_ms))
 
 
 def _followers_of(control: ControlClient, text: str) -> list[int]:
@@ -209,9 +203,7 @@ def resume_broker(
     """
     check_ids(ids, "resume-broker", is_enough=coordinator)
     with connect(cluster) as control:
-        chosen = selected(control, ids, coordinator=coordinator)
-        control.command(c.Resume(chosen))
-        output.tick(f"{process_names(chosen)}: running")
+        _carry_out(control, c.Resume(selected(control, ids, coordinator=coordinator)))
 
 
 @app.command(name="add-broker")

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from kcluster.cli import output
-from kcluster.cli.brokers import Timeout, process_names
+from kcluster.cli.brokers import Timeout
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -18,6 +18,7 @@ from kcluster.cli.options import (
 from kcluster.cli.recovery import recoveries_shown
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire import control as c
 
 app = typer.Typer()
@@ -45,7 +46,7 @@ def heal(
     """
     command = c.Heal(_numbers(numbers or []), milliseconds(timeout))
     with connect(cluster) as control, recoveries_shown(control):
-        done = control.command(command, 2 * command.timeout_ms + 5_000)
+        done = control.command(command)
         down = [each.id for each in control.states() if each.state in ("killed", "stopped")]
     if output_format is Format.JSON:
         output.json({"schema": 1, "healed": done.faults})

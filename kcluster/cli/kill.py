@@ -22,7 +22,6 @@ from kcluster.cli.brokers import (
     Timeout,
     check_ids,
     partition_state,
-    process_names,
     selected,
 )
 from kcluster.cli.options import (
@@ -37,6 +36,7 @@ from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_TIMED_OUT,
 from kcluster.model import NO_LEADER, counted, output_id
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
     from kcluster.chaos.kills import KillPlan

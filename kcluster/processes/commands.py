@@ -25,6 +25,7 @@ from kcluster.processes.snapshots import Snapshots
 from kcluster.processes.supervisor import StartFailed, Supervisor
 from kcluster.processes.waiting import now_ms
 from kcluster.processes.workdir import process_name
+from kcluster.supervisor_client.process_commands import process_names, words_of
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import DiskFault
@@ -216,7 +217,7 @@ class Commands:
         started = [supervisor.processes[id] for id in command.ids]
         for process in started:
             if process.state == "paused":
-                hint = self._hint(f"resume-broker {process.id}")
+                hint = self._hint(words_of(c.Resume([process.id])))
                 raise UsageError(f"{process_name(process.id)} is paused, not stopped", "", hint)
         under_way = [process.id for process in started if process.state == "starting"]
         await self._launch(started)
@@ -379,8 +380,8 @@ class Commands:
                 why = f"it is {process.state}"
                 if process.state == "failed" and process.last_end:
                     why = f"it has failed ({process.last_end})"
-                hint = self._hint(_start_command(process))
-                raise UsageError(f"{_process_name(process)} is not running", why, hint)
+                hint = self._hint(words_of(c.Start([process.id])))
+                raise UsageError(f"{process_names([process.id])} is not running", why, hint)
         return found
 
     def _check_faulty_disks(self) -> None:
@@ -397,14 +398,14 @@ class Commands:
         does not run, or a fault of the broker, is named as the reason."""
         supervisor, process = self._supervisor, failed.process
         coordinator = supervisor.processes[COORDINATOR]
-        what = f"{_process_name(process)} did not start"
+        what = f"{process_names([process.id])} did not start"
         if faults := supervisor.faults.of(process.id):
             why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
             return c.Refused(what, why, self._hint(f"heal {faults[0].number}"))
         if process is coordinator or coordinator.state == "running":
             return c.Refused(what, failed.reason, f"tail {supervisor.workdir.log_path(process.id)}")
         why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
-        return c.Refused(what, why, self._hint(_start_command(coordinator)))
+        return c.Refused(what, why, self._hint(words_of(c.Start([COORDINATOR]))))
 
 
 def _moment(event: str, process: ServerProcess) -> c.Moment:
@@ -413,11 +414,3 @@ def _moment(event: str, process: ServerProcess) -> c.Moment:
 
 def _death(process: ServerProcess) -> c.Moment:
     return c.Moment("died", process.id, process.incarnation, process.ended_ns)
-
-
-def _process_name(process: ServerProcess) -> str:
-    return "the coordinator" if process.id == COORDINATOR else f"broker {process.id}"
-
-
-def _start_command(process: ServerProcess) -> str:
-    return f"start-broker {'--coordinator' if process.id == COORDINATOR else process.id}"

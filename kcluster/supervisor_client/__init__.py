@@ -2,6 +2,7 @@
 
 find             finds the directory and the running supervisor of a cluster by its name
 control          commands for the supervisor, and requests to the server processes
+process_commands kill, pause, start and stop, as users know them
 requests         Kafka's requests to a broker, over ZeroMQ
 cleanup          has the brokers delete old segments and compact logs at once
 listeners        the addresses on which brokers accept Kafka clients

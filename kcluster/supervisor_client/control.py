@@ -139,6 +139,8 @@ class ControlClient:
         """Have the supervisor carry out the command. Raises UsageError when that refuses it, and
         ControlTimeout when it does not answer."""
         own_ms: int = getattr(command, "timeout_ms", 0)
+        if isinstance(command, c.Restart | c.Heal):
+            own_ms *= 2  # once for the stop of brokers, and once for their start
         answer = self._ask(command, max(timeout_ms, own_ms + SLACK_MS))
         assert isinstance(answer, c.Done)
         return answer

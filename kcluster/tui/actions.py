@@ -5,7 +5,8 @@ from __future__ import annotations
 import shlex
 import signal
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 from kcluster.command_hints import typed
 from kcluster.errors import ErrorCode, UsageError
@@ -13,13 +14,14 @@ from kcluster.model import COORDINATOR
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, words_of
 from kcluster.tui.dialog import Choice, Menu
 from kcluster.tui.view import View
 from kcluster.wire import control as c
 from kcluster.wire.faults import LinkFault
 
-SIGNALS = {"k": ("KILL", "9"), "t": ("TERM", "1"), "i": ("INT", "2")}
-"""By key: the name of the signal, and a digit that also chooses it when no broker has this id."""
+SIGNALS = {"k": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
+"""By key: the signal, and a digit that also chooses it when no broker has this id."""
 PAUSE_MS = 5_000
 RESTART_AFTER_MS = 5_000
 TIMEOUT_MS = 30_000
@@ -50,8 +52,8 @@ class Action:
     """Raises an error of kcluster when it fails. A text that it returns replaces `done`."""
 
 
-def _send(command: c.Command, timeout_ms: int = TIMEOUT_MS) -> Callable[[ControlClient], object]:
-    return lambda control: control.command(command, timeout_ms)
+def _send(command: c.Command) -> Callable[[ControlClient], object]:
+    return lambda control: control.command(command, TIMEOUT_MS)
 
 
 def _line(view: View, words: str) -> str:
@@ -59,67 +61,25 @@ def _line(view: View, words: str) -> str:
     return typed(f"kcluster {words}{suffix}")
 
 
-def _target(id: int) -> str:
-    """The process as an argument on the command line."""
-    return str(id) if id != COORDINATOR else "--coordinator"
-
-
 def _name(id: int) -> str:
     return f"broker {id}" if id != COORDINATOR else "coordinator"
 
 
-def kill(view: View, id: int, name: str = "KILL", *, restart_after_ms: int | None = None) -> Action:
-    words = f"kill-broker {_target(id)}"
-    if name != "KILL":
-        words += f" --signal {name}"
-    done = f"{_name(id)}: SIG{name} sent"
-    if restart_after_ms is not None:
-        words += f" --restart-after {restart_after_ms // 1000}s"
-        done += f", starts again in {restart_after_ms // 1000} s"
-    number = int(signal.Signals[f"SIG{name}"])
-    return Action(
-        _line(view, words), id, f"killing {_name(id)}", done,
-        _send(c.Kill([id], number, restart_after_ms)),
-    )  # fmt: skip
-
-
-def pause(view: View, id: int, for_ms: int | None = None) -> Action:
-    words = f"pause-broker {_target(id)}"
-    done = f"{_name(id)} is paused"
-    if for_ms is not None:
-        words += f" --for {for_ms // 1000}s"
-        done += f" for {for_ms // 1000} s"
-    return Action(
-        _line(view, words), id, f"pausing {_name(id)}", done, _send(c.Pause([id], for_ms))
-    )
-
-
-def resume(view: View, id: int) -> Action:
-    return Action(
-        _line(view, f"resume-broker {_target(id)}"), id, f"resuming {_name(id)}",
-        f"{_name(id)} runs again", _send(c.Resume([id])),
-    )  # fmt: skip
-
-
-def start(view: View, id: int) -> Action:
-    return Action(
-        _line(view, f"start-broker {_target(id)}"), id, f"starting {_name(id)}",
-        f"{_name(id)} runs", _send(c.Start([id])),
-    )  # fmt: skip
-
-
-def restart(view: View, id: int) -> Action:
-    return Action(
-        _line(view, f"restart-broker {_target(id)}"), id, f"restarting {_name(id)}",
-        f"{_name(id)} runs again", _send(c.Restart([id]), 2 * TIMEOUT_MS),
-    )  # fmt: skip
-
-
-def stop(view: View, id: int) -> Action:
-    return Action(
-        _line(view, f"stop-broker {_target(id)}"), id, f"stopping {_name(id)}",
-        f"{_name(id)} is stopped", _send(c.Stop([id])),
-    )  # fmt: skip
+def on_processes(view: View, command: ProcessCommand) -> Action:
+    """Kill, pause, resume, start, restart or stop processes."""
+    verb, names = VERBS[type(command)], ", ".join(map(_name, command.ids))
+    match command:
+        case c.Kill(_, number, after_ms):
+            again = "" if after_ms is None else f", starts again in {after_ms // 1000} s"
+            done = f"{names}: {signal.Signals(number).name} sent{again}"
+        case c.Pause(_, int(for_ms)):
+            done = f"{names} is paused for {for_ms // 1000} s"
+        case c.Pause() | c.Stop():
+            done = f"{names} is {verb.state}"
+        case _:
+            done = f"{names} runs" if isinstance(command, c.Start) else f"{names} runs again"
+    line = _line(view, words_of(command))
+    return Action(line, command.ids[0], f"{verb.doing} {names}", done, _send(command))
 
 
 def add_broker(view: View) -> Action:
@@ -155,17 +115,9 @@ def end_outage(view: View, outage: Outage) -> Action:
     if outage.kind == "fault":
         return heal(view, int(str(outage.begun.fields["fault"])))
     ids = sorted(outage.away)
-    send: c.Command = c.Start(ids)
-    words, doing = "start-broker", "starting"
-    if outage.kind == "paused":
-        send, words, doing = c.Resume(ids), "resume-broker", "resuming"
-    elif outage.kind == "silent":
-        send, words, doing = c.Restart(ids), "restart-broker", "restarting"
-    names = ", ".join(map(_name, ids))
-    return Action(
-        _line(view, f"{words} {' '.join(map(_target, ids))}"), ids[0], f"{doing} {names}",
-        f"{names}: running", _send(send, 2 * TIMEOUT_MS),
-    )  # fmt: skip
+    repairs: dict[str, ProcessCommand] = {"paused": c.Resume(ids), "silent": c.Restart(ids)}
+    repair = repairs.get(outage.kind, c.Start(ids))
+    return replace(on_processes(view, repair), done=f"{', '.join(map(_name, ids))}: running")
 
 
 def elect_leaders(view: View) -> Action:
@@ -218,15 +170,15 @@ def load_command(view: View) -> str:
 
 
 def pause_or_resume(view: View) -> Action:
-    id = view.selected
-    return resume(view, id) if view.selected_state == "paused" else pause(view, id)
+    ids = [view.selected]
+    return on_processes(view, c.Resume(ids) if view.selected_state == "paused" else c.Pause(ids))
 
 
 def restart_or_start(view: View) -> Action:
-    id, state = view.selected, view.selected_state
+    ids, state = [view.selected], view.selected_state
     if state == "paused":
-        return resume(view, id)
-    return restart(view, id) if state in ("running", "starting") else start(view, id)
+        return on_processes(view, c.Resume(ids))
+    return on_processes(view, c.Restart(ids) if state in ("running", "starting") else c.Start(ids))
 
 
 Do = Callable[[Action], object]
@@ -234,12 +186,11 @@ Do = Callable[[Action], object]
 
 
 def kill_menu(view: View, do: Do) -> Menu:
-    id = view.selected
-
-    def choice(key: str, name: str, number: str) -> Choice:
-        return Choice(key, f"SIG{name}", lambda: do(kill(view, id, name)), number)
-
-    choices = [choice(key, name, number) for key, (name, number) in SIGNALS.items()]
+    ids = [view.selected]
+    choices = [
+        Choice(key, sent.name, partial(do, on_processes(view, c.Kill(ids, sent.value))), digit)
+        for key, (sent, digit) in SIGNALS.items()
+    ]
     return Menu(
         f"kill {view.selected_name} with", choices, digits=view.digits,
         again=lambda key: kill_menu(view, do) if _selects(view, key) else None,
@@ -267,18 +218,18 @@ def faults_menu(view: View, partition: PartitionStatus | None, do: Do) -> Menu:
     if active:
         add("h", "end all faults", heal(view))
     add("k", f"kill {name}, start it again after {restart_s} s",
-        kill(view, id, restart_after_ms=RESTART_AFTER_MS))  # fmt: skip
-    add("p", f"pause {name} for {seconds} s", pause(view, id, PAUSE_MS))
+        on_processes(view, c.Kill([id], restart_after_ms=RESTART_AFTER_MS)))  # fmt: skip
+    add("p", f"pause {name} for {seconds} s", on_processes(view, c.Pause([id], PAUSE_MS)))
     add("i", f"isolate {name} from all other processes", isolate(view, id))
     if partition is not None and not partition.is_offline:
         leader = partition.leader
         add("l", f"kill broker {leader}, which leads {partition.topic}-{partition.partition}",
-            kill(view, leader))  # fmt: skip
+            on_processes(view, c.Kill([leader])))  # fmt: skip
         if len(partition.isr) > 1:
             add("g", "the same while its followers lack records: those of acks=1 are gone",
                 lose_records(view, partition))  # fmt: skip
     if id != COORDINATOR:
-        add("c", "kill the coordinator", kill(view, COORDINATOR))
+        add("c", "kill the coordinator", on_processes(view, c.Kill([COORDINATOR])))
     add("e", "elect preferred leaders", elect_leaders(view))
     add("a", "add a broker", add_broker(view))
     return Menu(

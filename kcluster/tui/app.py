@@ -31,6 +31,7 @@ from kcluster.tui.pages.overview import Overview
 from kcluster.tui.terminal import DrawnTerminal
 from kcluster.tui.view import Done, View
 from kcluster.tui.watch_feed import WatchFeed
+from kcluster.wire.control import Stop
 
 LEAVE_RUNNING, STOP_CLUSTER = "running", "stop"
 WHEEL = 3
@@ -396,7 +397,7 @@ class Top(App[str]):
                 "the coordinator cannot be stopped alone; k kills it, r starts it again", "warn"
             )
         else:
-            self.do(actions.stop(self.view, self.view.selected))
+            self.do(actions.on_processes(self.view, Stop([self.view.selected])))
 
     def action_faults(self) -> None:
         self.ask(actions.faults_menu(self.view, self.page.partition(), self.do))

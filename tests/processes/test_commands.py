@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from kcluster.model import COORDINATOR
 from kcluster.processes.commands import Commands
 from kcluster.wire import control as c
 from kcluster.wire.faults import DiskFault
@@ -18,6 +19,14 @@ def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:
     assert isinstance(asyncio.run(Commands(supervisor).carry_out(c.Stop([1]))), c.Done)
     called = [name for name, _, _ in supervisor.mock_calls]
     assert called.index("record_event") < called.index("stop")
+
+
+def test_the_hint_for_a_paused_coordinator_is_a_command_that_resumes_it() -> None:
+    supervisor = Mock(phase="up", processes={COORDINATOR: Mock(id=COORDINATOR, state="paused")})
+    supervisor.workdir.cluster.name = "dev"
+    answer = asyncio.run(Commands(supervisor).carry_out(c.Start([COORDINATOR])))
+    assert isinstance(answer, c.Refused)
+    assert answer.hint == "kcluster resume-broker --coordinator -c dev"
 
 
 @pytest.mark.parametrize(

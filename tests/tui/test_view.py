@@ -10,6 +10,7 @@ from kcluster.chaos.published import Figures
 from kcluster.model import COORDINATOR
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionStatus
 from kcluster.observe.watch import Update
+from kcluster.supervisor_client.process_commands import VERBS
 from kcluster.tui import actions
 from kcluster.tui.event_panel import command, folded
 from kcluster.tui.history import Traffic
@@ -20,6 +21,7 @@ from kcluster.tui.matrix import segments
 from kcluster.tui.partition_rows import PartitionRows, worst_lag
 from kcluster.tui.symbols import UNICODE
 from kcluster.tui.view import View
+from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.monitoring import Counters
 from kcluster.wire.monitoring import Traffic as Bytes
@@ -209,26 +211,28 @@ def test_the_last_lines_are_kept_when_there_is_no_room() -> None:
 def test_each_action_has_its_equivalent_command() -> None:
     view = updated()
     view.select(2)
-    assert actions.kill(view, 2).command == "kcluster kill-broker 2"
-    assert actions.kill(view, 2, "TERM").command == "kcluster kill-broker 2 --signal TERM"
-    assert actions.kill(view, COORDINATOR).command == "kcluster kill-broker --coordinator"
-    assert actions.pause(view, 2, 5_000).command == "kcluster pause-broker 2 --for 5s"
+    for sent, line in (
+        (c.Kill([2]), "kcluster kill-broker 2"),
+        (c.Kill([2], 15), "kcluster kill-broker 2 --signal TERM"),
+        (c.Kill([COORDINATOR]), "kcluster kill-broker --coordinator"),
+        (c.Pause([2], 5_000), "kcluster pause-broker 2 --for 5s"),
+    ):
+        assert actions.on_processes(view, sent).command == line
     assert actions.isolate(view, 2).command == "kcluster fault link 2-all"
     assert actions.pause_or_resume(view).command == "kcluster pause-broker 2"
     assert actions.restart_or_start(view).command == "kcluster restart-broker 2"
     view.select(3)
     assert actions.restart_or_start(view).command == "kcluster start-broker 3"
     view.name = "test"
-    assert actions.stop(view, 3).command == "kcluster stop-broker 3 -c test"
+    assert actions.on_processes(view, c.Stop([3])).command == "kcluster stop-broker 3 -c test"
 
 
 def test_every_command_that_is_shown_exists() -> None:
     from kcluster.command_hints import COMMANDS
 
     view = updated()
-    made = [actions.kill(view, 1), actions.pause(view, 1), actions.resume(view, 1),
-            actions.start(view, 1), actions.restart(view, 1), actions.stop(view, 1),
-            actions.add_broker(view), actions.elect_leaders(view), actions.heal(view)]  # fmt: skip
+    made = [actions.on_processes(view, kind([1])) for kind in VERBS]
+    made += [actions.add_broker(view), actions.elect_leaders(view), actions.heal(view)]
     shown = [action.command for action in made] + [actions.load_command(view)]
     assert {line.split()[1] for line in shown} <= set(COMMANDS)
 

@@ -1,0 +1,56 @@
+"""Describes the commands that kill, pause, start and stop processes, as users know them.
+
+    Pause([2], 5_000)    pause-broker 2 --for 5s
+
+The screen shows this beside each action, and the supervisor in its hints.
+"""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from kcluster.model import COORDINATOR, time_text
+from kcluster.wire import control as c
+
+ProcessCommand = c.Kill | c.Pause | c.Resume | c.Start | c.Restart | c.Stop
+
+
+class Verb(msgspec.Struct, frozen=True):
+    name: str
+    """The command of `kcluster`."""
+    doing: str
+    """Stands before the name of a process while the command runs."""
+    state: str
+    """The state of the processes afterwards."""
+
+
+VERBS: Final[dict[type[ProcessCommand], Verb]] = {
+    c.Kill: Verb("kill-broker", "killing", "killed"),
+    c.Pause: Verb("pause-broker", "pausing", "paused"),
+    c.Resume: Verb("resume-broker", "resuming", "running"),
+    c.Start: Verb("start-broker", "starting", "running"),
+    c.Restart: Verb("restart-broker", "restarting", "running"),
+    c.Stop: Verb("stop-broker", "stopping", "stopped"),
+}
+
+
+def words_of(command: ProcessCommand) -> str:
+    """What follows `kcluster` on the command line, for the processes, the signal and the time after
+    which they run again."""
+    words = [VERBS[type(command)].name]
+    words += ["--coordinator" if id == COORDINATOR else str(id) for id in command.ids]
+    if isinstance(command, c.Kill) and command.signal != signal.SIGKILL:
+        words += ["--signal", signal.Signals(command.signal).name.removeprefix("SIG")]
+    if isinstance(command, c.Kill) and command.restart_after_ms is not None:
+        words += ["--restart-after", time_text(command.restart_after_ms)]
+    if isinstance(command, c.Pause) and command.for_ms is not None:
+        words += ["--for", time_text(command.for_ms)]
+    return " ".join(words)
+
+
+def process_names(ids: Iterable[int]) -> str:
+    return ", ".join("the coordinator" if id == COORDINATOR else f"broker {id}" for id in ids)
