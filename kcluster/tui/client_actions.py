@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 
 from kcluster.client.admin import Admin
 from kcluster.command_hints import typed
-from kcluster.errors import KclusterError, UsageError
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.tui.actions import DEFAULT_CLUSTER, TIMEOUT_MS, Action
 from kcluster.tui.view import View
@@ -32,14 +31,3 @@ def client_action(
             return carry_out(admin)
 
     return Action(command_line(view, command, arguments, after=after), -1, doing, done, act)
-
-
-def checked(check: Callable[[], None]) -> str | None:
-    """Run `check`, and return what is wrong, for a form."""
-    try:
-        check()
-    except UsageError as problem:
-        return f"{problem.what}: {problem.why}" if problem.why else problem.what
-    except (ValueError, KclusterError) as problem:
-        return str(problem)
-    return None

@@ -12,6 +12,7 @@ import textwrap
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from kcluster.errors import KclusterError, UsageError
 from kcluster.tui.lines import Line, Row, box, clean, cut, plain, width_of
 from kcluster.tui.symbols import Symbols
 from kcluster.tui.text_field import TextField
@@ -134,10 +135,10 @@ class Form(Dialog):
     form."""
 
     def __init__(
-        self, title: str, fields: Sequence[Field], done: Callable[[list[str]], str | None]
+        self, title: str, fields: Sequence[Field], done: Callable[[list[str]], object]
     ) -> None:
-        """`done` receives the texts. It returns what is wrong with them, and the form then stays
-        open; otherwise "" or None."""
+        """`done` receives the texts. When it raises ValueError or an error of kcluster, the form
+        shows that and stays open."""
         self.title = title
         self.problem = ""
         self._fields = fields
@@ -156,12 +157,19 @@ class Form(Dialog):
             case "enter" if self._at < len(self._fields) - 1:
                 self._at += 1
             case "enter" | "ctrl+s":
-                self.is_open = False
-                self.problem = self._done([each.text for each in self._edited]) or ""
-                self.is_open = bool(self.problem)
+                self._finish()
             case _:
                 self._edited[self._at].press(key, character)
         return True
+
+    def _finish(self) -> None:
+        try:
+            self._done([each.text for each in self._edited])
+            self.is_open = False
+        except UsageError as problem:
+            self.problem = f"{problem.what}: {problem.why}" if problem.why else problem.what
+        except (ValueError, KclusterError) as problem:
+            self.problem = str(problem)
 
     def paste(self, text: str) -> None:
         self._edited[self._at].insert(text)

@@ -16,7 +16,7 @@ from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import GroupMember
 from kcluster.model import TopicPartition, by_topic, counted
 from kcluster.quantities import whole
-from kcluster.tui.client_actions import checked, client_action, command_line
+from kcluster.tui.client_actions import client_action, command_line
 from kcluster.tui.dialog import Choice, Field, Form, Menu, confirm
 from kcluster.tui.event_panel import command
 from kcluster.tui.group_members import MEMBERS_MAX, StartedMember, StartedMembers
@@ -87,18 +87,14 @@ def reset(host: Host, group: WatchedGroup, only: TopicPartition | None = None) -
 
 
 def _ask_for_target(host: Host, group: WatchedGroup, to: Callable[[Target], object]) -> None:
-    def done(texts: list[str]) -> str | None:
+    def done(texts: list[str]) -> None:
         where, by = (text.strip() for text in texts)
-
-        def check() -> None:
-            if bool(where) == bool(by):
-                raise ValueError("one of the two lines is needed")
-            if by:
-                to(Target("--shift", by, whole(by)))
-            else:
-                to(Target("--to", where, position(where, "1200 or @-5m")))
-
-        return checked(check)
+        if bool(where) == bool(by):
+            raise ValueError("one of the two lines is needed")
+        if by:
+            to(Target("--shift", by, whole(by)))
+        else:
+            to(Target("--to", where, position(where, "1200 or @-5m")))
 
     host.ask(Form(f"move the offsets of {group.name}", [
         Field("to", hint="1200, @-5m, @2026-01-31T12:00, or -100: before the end"),
@@ -208,17 +204,13 @@ def add_member(host: Host, members: StartedMembers, group: WatchedGroup | None) 
 
 
 def _ask_for_member(host: Host, members: StartedMembers, group: str, topics: str = "") -> None:
-    def done(texts: list[str]) -> str | None:
+    def done(texts: list[str]) -> None:
         name, about, rate = (text.strip() for text in texts)
-
-        def check() -> None:
-            if not name or not about:
-                raise ValueError("a member needs a group and at least one topic")
-            if rate and whole(rate) < 1:
-                raise ValueError("it must read at least one record a second")
-            _start(host, members, name, about.replace(",", " ").split(), rate)
-
-        return checked(check)
+        if not name or not about:
+            raise ValueError("a member needs a group and at least one topic")
+        if rate and whole(rate) < 1:
+            raise ValueError("it must read at least one record a second")
+        _start(host, members, name, about.replace(",", " ").split(), rate)
 
     host.ask(Form("start a member of a group, which reads in the background", [
         Field("group", group, hint="an existing or a new one"),

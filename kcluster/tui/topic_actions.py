@@ -25,7 +25,7 @@ from kcluster.quantities import whole
 from kcluster.supervisor_client.cleanup import clean_up
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.tui.actions import TIMEOUT_MS, Action
-from kcluster.tui.client_actions import checked, client_action, command_line
+from kcluster.tui.client_actions import client_action, command_line
 from kcluster.tui.dialog import Field, Form, confirm
 from kcluster.tui.page import Host
 from kcluster.tui.topic_figures import TopicFigures, leader_of
@@ -59,28 +59,25 @@ def _with(option: str, values: Sequence[str]) -> list[str]:
 def create(host: Host, created: Callable[[str], object]) -> None:
     """Ask for a new topic, and create it. `created` is called with its name."""
 
-    def done(texts: list[str]) -> str | None:
-        def check() -> None:
-            name, partitions, replicas, settings = (text.strip() for text in texts)
-            if problem := topic_name_problem(name):
-                raise ValueError(problem)
-            snapshot = host.view.snapshot
-            if snapshot is not None and any(p.topic == name for p in snapshot.partitions):
-                raise ValueError(f"there is already a topic {name}")
-            count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
-            if min(count, copies) < -1 or 0 in (count, copies):
-                raise ValueError("a topic needs at least one partition and one replica")
-            own = _settings(settings)
-            arguments = [name, *_with("-p", [partitions] * bool(partitions))]
-            arguments += _with("-r", [replicas] * bool(replicas))
-            arguments += _with("-X", [f"{key}={value}" for key, value in own.items()])
-            host.do(client_action(
-                host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
-                lambda admin: admin.create_topic(name, count, copies, own),
-            ))  # fmt: skip
-            created(name)
-
-        return checked(check)
+    def done(texts: list[str]) -> None:
+        name, partitions, replicas, settings = (text.strip() for text in texts)
+        if problem := topic_name_problem(name):
+            raise ValueError(problem)
+        snapshot = host.view.snapshot
+        if snapshot is not None and any(p.topic == name for p in snapshot.partitions):
+            raise ValueError(f"there is already a topic {name}")
+        count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
+        if min(count, copies) < -1 or 0 in (count, copies):
+            raise ValueError("a topic needs at least one partition and one replica")
+        own = _settings(settings)
+        arguments = [name, *_with("-p", [partitions] * bool(partitions))]
+        arguments += _with("-r", [replicas] * bool(replicas))
+        arguments += _with("-X", [f"{key}={value}" for key, value in own.items()])
+        host.do(client_action(
+            host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
+            lambda admin: admin.create_topic(name, count, copies, own),
+        ))  # fmt: skip
+        created(name)
 
     host.ask(Form("create a topic", [
         Field("name"),
@@ -95,39 +92,36 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
     has none itself."""
     count = len(topic.partitions)
 
-    def done(texts: list[str]) -> str | None:
-        def check() -> None:
-            wanted = whole(texts[0])
-            if wanted < count:
-                raise ValueError(f"{topic.name} has {count} partitions, and can only get more")
-            new = _settings(texts[1])
-            changed = {key: value for key, value in new.items() if topic.settings.get(key) != value}
-            removed = [key for key in topic.settings if key not in new]
-            if wanted == count and not changed and not removed:
-                return
-            arguments = [topic.name, *_with("-p", [str(wanted)] * (wanted > count))]
-            arguments += _with("-X", [f"{key}={value}" for key, value in changed.items()])
-            arguments += _with("--delete-config", removed)
+    def done(texts: list[str]) -> None:
+        wanted = whole(texts[0])
+        if wanted < count:
+            raise ValueError(f"{topic.name} has {count} partitions, and can only get more")
+        new = _settings(texts[1])
+        changed = {key: value for key, value in new.items() if topic.settings.get(key) != value}
+        removed = [key for key in topic.settings if key not in new]
+        if wanted == count and not changed and not removed:
+            return
+        arguments = [topic.name, *_with("-p", [str(wanted)] * (wanted > count))]
+        arguments += _with("-X", [f"{key}={value}" for key, value in changed.items()])
+        arguments += _with("--delete-config", removed)
 
-            def act(admin: Admin) -> None:
-                if wanted > count:
-                    admin.add_partitions(topic.name, wanted)
-                if changed or removed:
-                    admin.alter_configs(topic.name, changed, removed)
+        def act(admin: Admin) -> None:
+            if wanted > count:
+                admin.add_partitions(topic.name, wanted)
+            if changed or removed:
+                admin.alter_configs(topic.name, changed, removed)
 
-            action = client_action(
-                host.view, "topic alter", arguments, f"changing {topic.name}",
-                f"{topic.name} was changed", act,
-            )  # fmt: skip
-            if topic.records and _deletes_more({**defaults, **topic.settings}, {**defaults, **new}):
-                host.ask(confirm(
-                    f"change {topic.name}?", ["old records may be deleted with these settings"],
-                    "yes, change it", lambda: host.do(action),
-                ))  # fmt: skip
-            else:
-                host.do(action)
-
-        return checked(check)
+        action = client_action(
+            host.view, "topic alter", arguments, f"changing {topic.name}",
+            f"{topic.name} was changed", act,
+        )  # fmt: skip
+        if topic.records and _deletes_more({**defaults, **topic.settings}, {**defaults, **new}):
+            host.ask(confirm(
+                f"change {topic.name}?", ["old records may be deleted with these settings"],
+                "yes, change it", lambda: host.do(action),
+            ))  # fmt: skip
+        else:
+            host.do(action)
 
     own = shlex.join(f"{key}={value}" for key, value in sorted(topic.settings.items()))
     host.ask(Form(f"change {topic.name}", [
@@ -180,30 +174,24 @@ def clean_up_now(host: Host, topic: TopicFigures) -> None:
 def trim(host: Host, topic: TopicFigures) -> None:
     """Ask for a position, and then whether the records before it are to be deleted."""
 
-    def done(texts: list[str]) -> str | None:
+    def done(texts: list[str]) -> None:
         before, index = (text.strip() for text in texts)
+        kept = position(before, "1200 or @-5m")
+        known = [each.partition for each in topic.partitions]
+        if kept.place not in (Place.END, Place.OFFSET, Place.TIME):
+            raise ValueError("it must be an offset, end, or a time such as @-5m")
+        if index and (not index.isdecimal() or int(index) not in known):
+            raise ValueError(f"{topic.name} has the partitions {known[0]} to {known[-1]}")
+        if not index and len(known) > 1 and kept.place is Place.OFFSET:
+            raise ValueError("an offset needs a partition: each has its own offsets")
+        wanted = [TopicPartition(topic.name, each) for each in ([int(index)] if index else known)]
 
-        def check() -> None:
-            kept = position(before, "1200 or @-5m")
-            known = [each.partition for each in topic.partitions]
-            if kept.place not in (Place.END, Place.OFFSET, Place.TIME):
-                raise ValueError("it must be an offset, end, or a time such as @-5m")
-            if index and (not index.isdecimal() or int(index) not in known):
-                raise ValueError(f"{topic.name} has the partitions {known[0]} to {known[-1]}")
-            if not index and len(known) > 1 and kept.place is Place.OFFSET:
-                raise ValueError("an offset needs a partition: each has its own offsets")
-            wanted = [TopicPartition(topic.name, int(index))] if index else [
-                TopicPartition(topic.name, each) for each in known
-            ]  # fmt: skip
+        def look_up() -> dict[TopicPartition, int]:
+            with Admin(cluster=host.view.name, timeout_ms=TIMEOUT_MS) as admin:
+                return first_kept(admin, wanted, kept)
 
-            def look_up() -> dict[TopicPartition, int]:
-                with Admin(cluster=host.view.name, timeout_ms=TIMEOUT_MS) as admin:
-                    return first_kept(admin, wanted, kept)
-
-            name = f"{topic.name}-{index}" if index else topic.name
-            host.work(look_up, lambda found: _ask_to_trim(host, topic, name, before, found))
-
-        return checked(check)
+        name = f"{topic.name}-{index}" if index else topic.name
+        host.work(look_up, lambda found: _ask_to_trim(host, topic, name, before, found))
 
     one = len(topic.partitions) == 1
     host.ask(Form(f"trim {topic.name}: delete its oldest records", [
@@ -246,17 +234,14 @@ def _ask_to_trim(
 def write(host: Host, topic: str, key: bytes | None = None, partition: int | None = None) -> None:
     """Ask for a record, and write it. `key` and `partition` are suggested."""
 
-    def done(texts: list[str]) -> str | None:
-        def check() -> None:
-            own_key, value, headers, index = texts
-            if index.strip() and not index.strip().isdecimal():
-                raise ValueError(f"{index.strip()!r} is not the number of a partition")
-            _write(
-                host, topic, own_key or None, value or None, _headers(headers),
-                int(index) if index.strip() else None,
-            )  # fmt: skip
-
-        return checked(check)
+    def done(texts: list[str]) -> None:
+        own_key, value, headers, index = texts
+        if index.strip() and not index.strip().isdecimal():
+            raise ValueError(f"{index.strip()!r} is not the number of a partition")
+        _write(
+            host, topic, own_key or None, value or None, _headers(headers),
+            int(index) if index.strip() else None,
+        )  # fmt: skip
 
     host.ask(Form(f"write a record to {topic}", [
         Field("key", _text(key), hint="empty: no key"),
