@@ -192,11 +192,11 @@ def kill_broker(
             return list(dict.fromkeys(chosen))
 
         killing = _Run(
-            plan,
-            number,
-            seed if random_one else None,
-            output_format,
-            check=check,
+            plan=plan,
+            signal_name=number,
+            seed=seed if random_one else None,
+            is_json=output_format is Format.JSON,
+            has_check=check,
             first_id=control.describe().first_id,
             command=command_of(context, **({"seed": seed} if random_one else {})),
         )
@@ -236,32 +236,24 @@ def _kill_ahead(
     return 0
 
 
-class _Run:
+class _Run(msgspec.Struct, kw_only=True):
     """One run of the command: carries out the kills and prints what they caused."""
 
-    def __init__(
-        self,
-        plan: KillPlan,
-        signal_name: str,
-        seed: int | None,
-        output_format: Format,
-        *,
-        check: bool,
-        first_id: int,
-        command: str,
-    ) -> None:
-        """`command` repeats the run."""
-        self._plan = plan
-        self._first_id = first_id
-        self._signal = signal_name
-        self._seed = seed
-        self._is_json = output_format is Format.JSON
-        self._checks = check
-        self._command = command
-        self._is_long = check or plan.times > 1
+    plan: KillPlan
+    signal_name: str
+    seed: int | None
+    is_json: bool
+    has_check: bool
+    first_id: int
+    command: str
+    """The command line that repeats the run."""
+    kills: list[Timeline] = []
+    is_interrupted: bool = False
+
+    @property
+    def _is_long(self) -> bool:
         """Whether to print one line for each kill and a summary, instead of a single timeline."""
-        self._kills: list[Timeline] = []
-        self._is_interrupted = False
+        return self.has_check or self.plan.times > 1
 
     def run(
         self,
@@ -274,24 +266,24 @@ class _Run:
         from kcluster.chaos import kills
         from kcluster.observe.failover import Failover
 
-        if self._is_long and self._seed is not None:
-            output.note(f"to choose the same brokers again: --seed {self._seed}")
+        if self._is_long and self.seed is not None:
+            output.note(f"to choose the same brokers again: --seed {self.seed}")
         problem: UsageError | None = None
         report = None
-        with _until_interrupted(self._is_long or self._plan.until != "none") as is_over:
+        with _until_interrupted(self._is_long or self.plan.until != "none") as is_over:
             failover = Failover(control, follower, servers, is_over)
-            load = _begin_load(cluster, failover, is_over, self._command) if self._checks else None
+            load = _begin_load(cluster, failover, is_over, self.command) if self.has_check else None
             try:
-                for timeline in kills.run(self._plan, failover, choose, is_over):
-                    self._kills.append(timeline)
+                for timeline in kills.run(self.plan, failover, choose, is_over):
+                    self.kills.append(timeline)
                     if self._is_long:
                         self._print_kill(timeline)
             except UsageError as refused:
                 problem = refused
-            self._is_interrupted = is_over()
+            self.is_interrupted = is_over()
             if load is not None:
-                report = conclude(_end_load(load), cluster, None, self._command)
-        if self._kills or report is not None:
+                report = conclude(_end_load(load), cluster, None, self.command)
+        if self.kills or report is not None:
             self._print(report)
         if report is not None and report.exit_code == EXIT_CHECK_FAILED:
             if problem is not None:
@@ -299,13 +291,13 @@ class _Run:
             return EXIT_CHECK_FAILED
         if problem is not None:
             raise problem
-        if self._is_interrupted or not self._kills:
+        if self.is_interrupted or not self.kills:
             return EXIT_INTERRUPTED
-        last = self._kills[-1]
-        if not kills.is_finished(last, self._plan.until):
+        last = self.kills[-1]
+        if not kills.is_finished(last, self.plan.until):
             raise UsageError(
-                f"the step {self._plan.until!r} was not reached within"
-                f" {output.duration(self._plan.timeout_ms)}",
+                f"the step {self.plan.until!r} was not reached within"
+                f" {output.duration(self.plan.timeout_ms)}",
                 f"the last step was {last.reached()}",
                 f"kcluster status -c {cluster}",
                 EXIT_TIMED_OUT,
@@ -313,24 +305,24 @@ class _Run:
         return report.exit_code if report is not None else 0
 
     def _print_kill(self, timeline: Timeline) -> None:
-        line = _line(len(self._kills), self._plan, timeline)
-        output.data(line) if not self._is_json else output.note(line)
+        line = _line(len(self.kills), self.plan, timeline)
+        output.data(line) if not self.is_json else output.note(line)
 
     def _print(self, report: Report | None) -> None:
         from kcluster.chaos.kills import spreads
 
-        if self._is_json:
+        if self.is_json:
             output.json(self._as_json(report))
             return
         if not self._is_long:
-            for timeline in self._kills:
+            for timeline in self.kills:
                 for step in timeline.steps():
                     output.data(line_of(step))
             return
-        seed = "" if self._seed is None else f", --seed {self._seed}"
-        of = f" of {self._plan.times}" if len(self._kills) < self._plan.times else ""
-        output.data(f"{len(self._kills)}{of} kills{seed}")
-        for name, spread in spreads(self._kills).items():
+        seed = "" if self.seed is None else f", --seed {self.seed}"
+        of = f" of {self.plan.times}" if len(self.kills) < self.plan.times else ""
+        output.data(f"{len(self.kills)}{of} kills{seed}")
+        for name, spread in spreads(self.kills).items():
             output.data(
                 f"  {name.replace('_', ' '):<12}"
                 f" p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
@@ -343,28 +335,28 @@ class _Run:
     def _as_json(self, report: Report | None) -> dict[str, Any]:
         from kcluster.chaos.kills import STEPS, moment_ms, spreads
 
-        result: dict[str, Any] = {"schema": 1, "signal": self._signal, "seed": self._seed}
+        result: dict[str, Any] = {"schema": 1, "signal": self.signal_name, "seed": self.seed}
         if not self._is_long:
-            [timeline] = self._kills
+            [timeline] = self.kills
             return {**result, "reached": timeline.stage, "timeline": self._steps(timeline)}
         return {
             **result,
             "kills": [
                 {
-                    "ids": [output_id(id, self._first_id) for id in timeline.victims],
+                    "ids": [output_id(id, self.first_id) for id in timeline.victims],
                     **{f"{step}_ms": moment_ms(timeline, step) for step in STEPS},
                     "timeline": self._steps(timeline),
                 }
-                for timeline in self._kills
+                for timeline in self.kills
             ],
-            "summary": spreads(self._kills),
-            "is_interrupted": self._is_interrupted,
+            "summary": spreads(self.kills),
+            "is_interrupted": self.is_interrupted,
             "check": report,
         }
 
     def _steps(self, timeline: Timeline) -> list[Step]:
         return [
-            msgspec.structs.replace(step, id=output_id(step.id, self._first_id))
+            msgspec.structs.replace(step, id=output_id(step.id, self.first_id))
             for step in timeline.steps()
         ]
 
