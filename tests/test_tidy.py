@@ -26,7 +26,6 @@ KNOW_EACH_OTHER = {
     ("kcluster.core.replication.stream", "kcluster.core.replication.leader"),
     ("kcluster.core.replication.stream", "kcluster.core.replication.progress"),
     ("kcluster.core.replication.stream", "kcluster.core.replication.replica"),
-    ("kcluster.pytest_plugin.shared", "kcluster.pytest_plugin"),
 }
 """Imports between modules of one subject, the second of which also needs the first."""
 

@@ -75,7 +75,8 @@ def _kcluster_clusters(request: pytest.FixtureRequest) -> Iterator[Clusters]:
     """The clusters of this pytest process."""
     from kcluster.pytest_plugin.clusters import Clusters  # noqa: PLC0415 - see above
 
-    with Clusters(request.config, request.getfixturevalue("tmp_path_factory")) as clusters:
+    tmp_paths = request.getfixturevalue("tmp_path_factory")
+    with Clusters(request.config, tmp_paths, ClientLeftConnected) as clusters:
         yield clusters
 
 

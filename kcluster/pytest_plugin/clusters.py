@@ -42,7 +42,11 @@ Arguments = dict[str, Any]
 class Clusters:
     """The clusters of one pytest process. With pytest-xdist, each worker has its own."""
 
-    def __init__(self, config: pytest.Config, tmp_paths: pytest.TempPathFactory) -> None:
+    def __init__(
+        self, config: pytest.Config, tmp_paths: pytest.TempPathFactory, warning: type[Warning]
+    ) -> None:
+        """`warning` is for tests that leave a client connected."""
+        self._warning = warning
         self._defaults: Arguments = {
             "brokers": int(config.getini("kcluster_brokers")),
             "config": dict(map(_setting, config.getini("kcluster_config"))),
@@ -94,7 +98,7 @@ class Clusters:
                 yield shared.cluster
         finally:
             self._idle[key] = shared
-            shared.warn_of_clients(test)
+            shared.warn_of_clients(test, self._warning)
 
     def _of_run(self, test: pytest.Item) -> SharedCluster:
         """The cluster of the command `kcluster run` that has started this test run."""

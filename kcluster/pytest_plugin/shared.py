@@ -10,7 +10,6 @@ from kcluster import clock
 from kcluster.cluster import Cluster
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
-from kcluster.pytest_plugin import ClientLeftConnected
 from kcluster.wire.monitoring import ClientConnection
 
 CLOSING_S: Final = 0.2
@@ -53,7 +52,7 @@ class SharedCluster:
         """Do not warn of the clients that are connected now."""
         self._known = self._open()
 
-    def warn_of_clients(self, test: pytest.Item) -> None:
+    def warn_of_clients(self, test: pytest.Item, warning: type[Warning]) -> None:
         """Call this at the end of a test. It warns of clients that the test has left connected,
         because they can create topics and join groups while the next test runs."""
         deadline = clock.monotonic() + CLOSING_S
@@ -66,7 +65,7 @@ class SharedCluster:
         self._known = found
         if new:
             test.warn(
-                ClientLeftConnected(
+                warning(
                     f"Kafka clients are still connected after the test: {'; '.join(sorted(new))}."
                     " Close them, because they can disturb the next test."
                 )
