@@ -27,18 +27,16 @@ class Sent:
     value: bytes
     """Unique within a history."""
     acks: int
-    sequence: int
-    """The position in the order in which this producer sent to this partition, from 0."""
-    outcome: str = UNKNOWN
-    offset: int = -1
-    """The offset in the acknowledgement; -1 when it has none."""
     is_idempotent: bool = True
-    error: str = ""
-    """The last error that the producer received for it."""
     key: bytes | None = None
     is_tombstone: bool = False
     """The record was sent without a value. It is checked by what the log holds of its key, because
     `value` is not in the log."""
+    outcome: str = UNKNOWN
+    offset: int = -1
+    """The offset in the acknowledgement; -1 when it has none."""
+    error: str = ""
+    """The last error that the producer received for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,35 +60,8 @@ class History:
     """For each compacted partition, the key of every offset that was ever committed."""
     deleted: dict[TopicPartition, int] = field(default_factory=dict)
     """For each partition, the offset below which retention or a request deleted the records."""
-    _sequences: dict[tuple[str, TopicPartition], int] = field(default_factory=dict)
     _last: dict[TopicPartition, dict[bytes, int]] = field(default_factory=dict)
     """The last offset of each key, for compacted partitions."""
-
-    def send(
-        self,
-        producer: str,
-        tp: TopicPartition,
-        value: bytes,
-        acks: int,
-        *,
-        is_idempotent: bool,
-        key: bytes | None = None,
-        is_tombstone: bool = False,
-    ) -> Sent:
-        sequence = self._sequences.get((producer, tp), 0)
-        self._sequences[producer, tp] = sequence + 1
-        sent = Sent(
-            producer,
-            tp,
-            value,
-            acks,
-            sequence,
-            is_idempotent=is_idempotent,
-            key=key,
-            is_tombstone=is_tombstone,
-        )
-        self.sends.append(sent)
-        return sent
 
     def is_superseded(self, tp: TopicPartition, offset: int) -> bool:
         """Whether compaction may have removed the record at `offset`, because a later record has

@@ -160,10 +160,10 @@ def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
 
 
 def _list_mutants(*, is_json: bool) -> int:
+    from kcluster.sim.mutants import ALL_MUTANTS
     from kcluster.sim.results import SCHEMA
-    from kcluster.sim.trial import mutants
 
-    found = mutants().values()
+    found = ALL_MUTANTS.values()
     if is_json:
         listed = [{"name": each.name, "breaks": each.breaks} for each in found]
         output.json({"schema": SCHEMA, "mutants": listed})

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from random import Random
-from typing import Final
+from typing import Final, TypeVarTuple
 
 from kcluster.check.deletions import Deletions
 from kcluster.check.history import OK
@@ -84,6 +84,9 @@ REFUSALS: Final = {
 """The results that a requested reassignment may have. None is a request without a reply."""
 
 
+Ts = TypeVarTuple("Ts")
+
+
 class Changes:
     """Runs the administrative changes of a simulation."""
 
@@ -110,6 +113,11 @@ class Changes:
         self.brief: TopicPartition | None = None
         """The name of the current "brief" topic in the history."""
 
+    def start(self, name: str, change: Callable[[SimClient, *Ts], Task], *arguments: *Ts) -> None:
+        """Run one of the changes below, with a new client of this name and the arguments."""
+        client = self._client(name)
+        client.run_task(change(client, *arguments))
+
     def _client(self, name: str) -> SimClient:
         client = self._new_client(name)
         self.clients.append(client)
@@ -117,11 +125,7 @@ class Changes:
 
     # --- topics ---------------------------------------------------------------------------
 
-    def recreate_topic(self) -> None:
-        client = self._client(BRIEF)
-        client.run_task(self._brief(client))
-
-    def _brief(self, client: SimClient) -> Task:
+    def recreate_topic(self, client: SimClient) -> Task:
         tp = TopicPartition(BRIEF, 0)
         while not client.is_stopped:
             label = TopicPartition(f"{BRIEF}#{len(self.labels)}", 0)
@@ -178,170 +182,132 @@ class Changes:
             yield Sleep(50)
         return not client.is_stopped
 
-    def recreate_under_load(self) -> None:
-        client = self._client(CHURN)
+    def recreate_under_load(self, client: SimClient) -> Task:
+        while not client.is_stopped:
+            yield from create_topic(client, CHURN, 2, REPLICAS)
+            for index in range(2):
+                tp = TopicPartition(CHURN, index)
+                producer = Producer(
+                    client, tp, acks=1, is_idempotent=False, limit=20, keys=self._keys
+                )
+                client.forget_leader(tp)
+                client.run_task(producer.task())
+            yield Sleep(self._random.randint(100, 3000))
+            yield from delete_topic(client, CHURN)
 
-        def task() -> Task:
-            while not client.is_stopped:
-                yield from create_topic(client, CHURN, 2, REPLICAS)
-                for index in range(2):
-                    tp = TopicPartition(CHURN, index)
-                    producer = Producer(
-                        client, tp, acks=1, is_idempotent=False, limit=20, keys=self._keys
-                    )
-                    client.forget_leader(tp)
-                    client.run_task(producer.task())
-                yield Sleep(self._random.randint(100, 3000))
-                yield from delete_topic(client, CHURN)
-
-        client.run_task(task())
-
-    def recreate_wide_topic(self) -> None:
-        client = self._client(WIDE)
-
-        def task() -> Task:
-            while not client.is_stopped:
-                yield from create_topic(client, WIDE, BATCH, REPLICAS)
-                yield Sleep(self._random.randint(0, 2000))
-                yield from delete_topic(client, WIDE)
-                yield Sleep(self._random.randint(0, 2000))
-
-        client.run_task(task())
+    def recreate_wide_topic(self, client: SimClient) -> Task:
+        while not client.is_stopped:
+            yield from create_topic(client, WIDE, BATCH, REPLICAS)
+            yield Sleep(self._random.randint(0, 2000))
+            yield from delete_topic(client, WIDE)
+            yield Sleep(self._random.randint(0, 2000))
 
     # --- permanent topics -------------------------------------------------------------------
 
-    def grow(self, topic: str, count: int, after_ms: int, grown: Callable[[], None]) -> None:
+    def grow(
+        self, client: SimClient, topic: str, count: int, after_ms: int, grown: Callable[[], None]
+    ) -> Task:
         """Add partitions until the topic has `count`, then call `grown`."""
-        client = self._client(f"grow {topic}")
+        yield Sleep(after_ms)
+        if client.is_stopped:
+            return
+        yield from grow_topic(client, topic, count)
+        grown()
 
-        def task() -> Task:
-            yield Sleep(after_ms)
-            if client.is_stopped:
-                return
-            yield from grow_topic(client, topic, count)
-            grown()
-
-        client.run_task(task())
-
-    def configure(self, topic: str) -> None:
-        client = self._client(f"configure {topic}")
+    def configure(self, client: SimClient, topic: str) -> Task:
         choice = self._random
+        while not client.is_stopped:
+            yield Sleep(choice.randint(100, 3000))
+            name = choice.choice(["min.insync.replicas", *CONFIGS])
+            if name == "min.insync.replicas":
+                value: str | None = str(choice.randint(self._min_isr, REPLICAS))
+            else:
+                value = choice.choice(CONFIGS[name])
+            if name == "retention.ms" and value is not None:
+                self._deletions.may_age(topic, int(value))
+            if name == "retention.bytes" and value is not None:
+                self._deletions.may_outgrow(topic, int(value))
+            client.cluster.note(f"{topic}: {name}={value}")
+            yield from alter_config(client, topic, name, value)
+        # Restore the defaults, so that retention deletes nothing while the cluster converges.
+        for name in ("retention.ms", "retention.bytes", "min.insync.replicas"):
+            yield from alter_config(client, topic, name, None)
 
-        def task() -> Task:
-            while not client.is_stopped:
-                yield Sleep(choice.randint(100, 3000))
-                name = choice.choice(["min.insync.replicas", *CONFIGS])
-                if name == "min.insync.replicas":
-                    value: str | None = str(choice.randint(self._min_isr, REPLICAS))
-                else:
-                    value = choice.choice(CONFIGS[name])
-                if name == "retention.ms" and value is not None:
-                    self._deletions.may_age(topic, int(value))
-                if name == "retention.bytes" and value is not None:
-                    self._deletions.may_outgrow(topic, int(value))
-                client.cluster.note(f"{topic}: {name}={value}")
-                yield from alter_config(client, topic, name, value)
-            # Restore the defaults, so that retention deletes nothing while the cluster converges.
-            for name in ("retention.ms", "retention.bytes", "min.insync.replicas"):
-                yield from alter_config(client, topic, name, None)
-
-        client.run_task(task())
-
-    def limit(self, clients: Callable[[], list[str]]) -> None:
+    def limit(self, client: SimClient, clients: Callable[[], list[str]]) -> Task:
         """Change quotas again and again, and remove all of them at the end."""
-        client = self._client("limit")
         choice = self._random
+        given: dict[tuple[Entity, str], None] = {}
+        while not client.is_stopped:
+            yield Sleep(choice.randint(100, 3000))
+            some_client = choice.choice(clients())
+            entity = choice.choice([
+                entity_of(client_id=some_client), entity_of(client_id=some_client),
+                entity_of(client_id=None), entity_of(ANONYMOUS), entity_of(ANONYMOUS, None),
+                entity_of(None), entity_of(None, some_client),
+            ])  # fmt: skip
+            key = choice.choice(list(QUOTAS))
+            value: float | None = choice.choice([*QUOTAS[key], None])
+            given[entity, key] = None
+            client.cluster.note(f"{entity}: {key}={value}")
+            yield from alter_quota(client, entity, key, value)
+        for entity, key in given:
+            yield from alter_quota(client, entity, key, None)
 
-        def task() -> Task:
-            given: dict[tuple[Entity, str], None] = {}
-            while not client.is_stopped:
-                yield Sleep(choice.randint(100, 3000))
-                some_client = choice.choice(clients())
-                entity = choice.choice([
-                    entity_of(client_id=some_client), entity_of(client_id=some_client),
-                    entity_of(client_id=None), entity_of(ANONYMOUS), entity_of(ANONYMOUS, None),
-                    entity_of(None), entity_of(None, some_client),
-                ])  # fmt: skip
-                key = choice.choice(list(QUOTAS))
-                value: float | None = choice.choice([*QUOTAS[key], None])
-                given[entity, key] = None
-                client.cluster.note(f"{entity}: {key}={value}")
-                yield from alter_quota(client, entity, key, value)
-            for entity, key in given:
-                yield from alter_quota(client, entity, key, None)
-
-        client.run_task(task())
-
-    def advance(self) -> None:
+    def advance(self, client: SimClient) -> Task:
         """Move the clock of the cluster forward a few times. It stays less than a day ahead: later,
         brokers forget idempotent producers, and no longer recognise repeated batches."""
-        client = self._client("clock")
         choice = self._random
+        for _ in range(JUMPS):
+            yield Sleep(choice.randint(100, 5000))
+            if client.is_stopped:
+                break
+            client.cluster.advance(choice.choice([1_000, 60_000, 4 * 3_600_000]))
 
-        def task() -> Task:
-            for _ in range(JUMPS):
-                yield Sleep(choice.randint(100, 5000))
-                if client.is_stopped:
-                    break
-                client.cluster.advance(choice.choice([1_000, 60_000, 4 * 3_600_000]))
-
-        client.run_task(task())
-
-    def delete_records(self, partitions: Callable[[], list[TopicPartition]]) -> None:
-        client = self._client("delete records")
+    def delete_records(
+        self, client: SimClient, partitions: Callable[[], list[TopicPartition]]
+    ) -> Task:
         choice = self._random
-
-        def task() -> Task:
-            while not client.is_stopped:
-                yield Sleep(choice.randint(100, 2000))
-                tp = choice.choice(partitions())
-                ends = [
-                    sent.offset
-                    for sent in client.history.sends
-                    if sent.tp == tp and sent.outcome == OK
-                ]
-                offset = choice.choice([-1, choice.randint(0, max(ends, default=0))])
-                leader = yield from client.find_leader(tp)
-                if leader < 0:
-                    return
-                self._deletions.ask(tp, offset)
-                client.cluster.note(f"{tp}: delete records below {offset}")
-                start = yield from delete_records(client, leader, tp, offset)
-                if start >= 0:
-                    client.cluster.note(f"{tp}: deleted below {start}")
-                else:
-                    client.forget_leader(tp)
-
-        client.run_task(task())
+        while not client.is_stopped:
+            yield Sleep(choice.randint(100, 2000))
+            tp = choice.choice(partitions())
+            ends = [
+                sent.offset for sent in client.history.sends if sent.tp == tp and sent.outcome == OK
+            ]
+            offset = choice.choice([-1, choice.randint(0, max(ends, default=0))])
+            leader = yield from client.find_leader(tp)
+            if leader < 0:
+                return
+            self._deletions.ask(tp, offset)
+            client.cluster.note(f"{tp}: delete records below {offset}")
+            start = yield from delete_records(client, leader, tp, offset)
+            if start >= 0:
+                client.cluster.note(f"{tp}: deleted below {start}")
+            else:
+                client.forget_leader(tp)
 
     def reassign(
-        self, partitions: Callable[[], list[TopicPartition]], brokers: list[int], pause_ms: int
-    ) -> None:
+        self, client: SimClient, partitions: Callable[[], list[TopicPartition]], pause_ms: int
+    ) -> Task:
         """Reassign partitions with pauses of up to `pause_ms`. A partition never gets fewer
         replicas than min.insync.replicas."""
-        client = self._client("reassign")
-        choice = self._random
+        choice, brokers = self._random, client.cluster.broker_ids
         throttled: set[str] = set()
-
-        def task() -> Task:
-            while not client.is_stopped:
-                yield Sleep(choice.randint(10, pause_ms))
-                tp = choice.choice(partitions())
-                count = choice.choice([REPLICAS, REPLICAS, REPLICAS - 1, REPLICAS + 1])
-                count = min(max(count, self._min_isr), len(brokers))
-                replicas = None if choice.random() < CANCELS else choice.sample(brokers, count)
-                client.cluster.note(f"{tp}: reassign to {replicas}")
-                error = yield from reassign(client, tp, replicas)
-                client.cluster.note(f"{tp}: {error.name if error is not None else 'no answer'}")
-                if error not in REFUSALS:
-                    client.unexpected_errors.append(f"{tp}: reassignment to {replicas}: {error!r}")
-                if choice.random() < THROTTLES:
-                    rate = choice.choice(RATES)
-                    client.cluster.note(f"{tp.topic}: throttle {rate}")
-                    throttled.add(tp.topic)
-                    yield from throttle(client, [tp.topic], rate)
-            for topic in sorted(throttled):
-                while not (yield from throttle(client, [topic], None)):
-                    pass
-
-        client.run_task(task())
+        while not client.is_stopped:
+            yield Sleep(choice.randint(10, pause_ms))
+            tp = choice.choice(partitions())
+            count = choice.choice([REPLICAS, REPLICAS, REPLICAS - 1, REPLICAS + 1])
+            count = min(max(count, self._min_isr), len(brokers))
+            replicas = None if choice.random() < CANCELS else choice.sample(brokers, count)
+            client.cluster.note(f"{tp}: reassign to {replicas}")
+            error = yield from reassign(client, tp, replicas)
+            client.cluster.note(f"{tp}: {error.name if error is not None else 'no answer'}")
+            if error not in REFUSALS:
+                client.unexpected_errors.append(f"{tp}: reassignment to {replicas}: {error!r}")
+            if choice.random() < THROTTLES:
+                rate = choice.choice(RATES)
+                client.cluster.note(f"{tp.topic}: throttle {rate}")
+                throttled.add(tp.topic)
+                yield from throttle(client, [tp.topic], rate)
+        for topic in sorted(throttled):
+            while not (yield from throttle(client, [topic], None)):
+                pass

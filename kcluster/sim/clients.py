@@ -342,19 +342,12 @@ class Producer:
                 value = f"{client.name}/{self.tp.partition}/{self.sent}".encode()
             self.sent += 1
             key = b"%d" % client.random.randrange(self.keys) if self.keys else None
-            batch.sends.append(
-                client.history.send(
-                    client.name,
-                    self.label or self.tp,
-                    value,
-                    self.acks,
-                    is_idempotent=self.is_idempotent,
-                    key=key,
-                    is_tombstone=key is not None and client.random.random() < TOMBSTONES,
-                )
+            sent = Sent(
+                client.name, self.label or self.tp, value, self.acks, self.is_idempotent, key
             )
-            if not self.values and self.records_max >= 1_000:
-                break
+            sent.is_tombstone = key is not None and client.random.random() < TOMBSTONES
+            client.history.sends.append(sent)
+            batch.sends.append(sent)
         self.next_sequence += len(batch.sends)
         return batch
 

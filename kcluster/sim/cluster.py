@@ -26,11 +26,10 @@ from kcluster.core.turn import Core, Disconnected, Event, Files
 from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.sim.compactors import Compactors
 from kcluster.sim.disk import SimDisk
-from kcluster.sim.network import Frames, Network
+from kcluster.sim.network import Frames, Network, Weather
 from kcluster.sim.process import (
     FAILED,
     KILLED,
-    PAUSED,
     RUNNING,
     STARTING,
     STOPPED,
@@ -306,7 +305,7 @@ class SimCluster:
         """End all faults of the network."""
         self.note("heal")
         self.network.cuts.clear()
-        self.network.weather = type(self.network.weather)()
+        self.network.weather = Weather()
 
     def note(self, line: str) -> None:
         self.journal.append(f"{self.now_ms:>7} {line}")
@@ -323,7 +322,7 @@ class SimCluster:
                 process.incarnation,
                 _endpoint(process.id, process.incarnation),
                 1000 + process.incarnation,
-                process.state if process.state != PAUSED else "paused",
+                process.state,
             )
             for process in self.processes.values()
             if process.incarnation
@@ -357,7 +356,7 @@ class SimCluster:
             hook(process, reason)
         process.end(state, restart)
         self.compactors.reap(id)
-        self.connections.ended(id, incarnation)
+        self.connections.ended(id)
         for hook in self.ended_hooks:
             hook(process, reason)
         self.announce()
@@ -407,12 +406,10 @@ class SimCluster:
 class _Connection:
     id: int
     process: Process
-    incarnation: int
     client: ClientEnd
     to_broker_us: int = 0
     """When the last request arrives. Later ones arrive after it."""
     to_client_us: int = 0
-    is_open: bool = True
     is_broken: bool = False
     """Whether replies that are under way are lost."""
 
@@ -435,18 +432,18 @@ class Connections:
             return None
         number = self._next
         self._next += 1
-        self._open[number] = _Connection(number, process, process.incarnation, client)
+        self._open[number] = _Connection(number, process, client)
         return number
 
     def request(self, connection: int, frame: bytes) -> None:
         link = self._open.get(connection)
-        if link is None or not link.is_open:
+        if link is None:
             return
         arrival = self._cluster.scheduler.now_us + draw(self._random, CLIENT_DELAY_US)
         link.to_broker_us = arrival = max(arrival, link.to_broker_us)
 
         def arrive() -> None:
-            if link.is_open and link.process.incarnation == link.incarnation:
+            if connection in self._open:
                 link.process.post(FromClient(connection, frame))
 
         self._cluster.scheduler.at(arrival, arrive)
@@ -454,17 +451,14 @@ class Connections:
     def hang_up(self, connection: int) -> None:
         """Close a connection on the client's side."""
         link = self._open.pop(connection, None)
-        if link is not None and link.is_open:
-            link.is_open = False
-            if link.process.incarnation == link.incarnation:
-                link.process.post(Disconnected(connection))
+        if link is not None:
+            link.process.post(Disconnected(connection))
 
     def break_some(self, id: int, random: Random) -> None:
         """Close some connections of a broker on both sides. Frames that are under way are lost."""
         for link in list(self._open.values()):
-            if link.process.id == id and link.is_open and random.random() < 0.5:
-                if link.process.incarnation == link.incarnation:
-                    link.process.post(Disconnected(link.id))
+            if link.process.id == id and random.random() < 0.5:
+                link.process.post(Disconnected(link.id))
                 link.is_broken = True
                 self.close(link.id)
 
@@ -475,7 +469,7 @@ class Connections:
 
     def reply(self, connection: int, frame: bytes) -> None:
         link = self._open.get(connection)
-        if link is None or not link.is_open:
+        if link is None:
             return
         self._left.append((link.client, connection, frame))
 
@@ -493,13 +487,12 @@ class Connections:
 
     def close(self, connection: int) -> None:
         link = self._open.pop(connection, None)
-        if link is not None and link.is_open:
-            link.is_open = False
+        if link is not None:
             self._later(link, lambda: link.client.closed(connection))
 
-    def ended(self, id: int, incarnation: int) -> None:
+    def ended(self, id: int) -> None:
         for link in list(self._open.values()):
-            if link.process.id == id and link.incarnation == incarnation:
+            if link.process.id == id:
                 self.close(link.id)
 
     def _later(self, link: _Connection, action: Callable[[], None]) -> None:

@@ -57,24 +57,21 @@ class Consumer:
                 return
             source = leader if self.reads_from < 0 else self.reads_from
             response = yield Call(source, self._request(), self.version, 3000)
-            if response is not None and self._is_out_of_range(response):
+            is_failed = response is None or response.error_code
+            if not is_failed and not response.responses:
+                continue  # The consumer is over its quota.
+            answer = None if is_failed else response.responses[0].partitions[0]
+            if answer is not None and answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                 self.reads_from = -1
                 yield from self._reset(leader)
-            elif response is not None and self._is_sent_on(response):
-                pass
-            elif response is None or not self._take(response):
+            elif answer is None or answer.error_code:
                 client.forget_leader(self.tp)
                 self.reads_from = -1
                 yield Sleep(RETRY_BACKOFF_MS)
-
-    def _is_sent_on(self, response: Any) -> bool:
-        if response.error_code or not response.responses:
-            return False
-        answer = response.responses[0].partitions[0]
-        if answer.error_code or answer.preferred_read_replica < 0:
-            return False
-        self.reads_from = answer.preferred_read_replica
-        return True
+            elif answer.preferred_read_replica >= 0:
+                self.reads_from = answer.preferred_read_replica
+            else:
+                self._take(answer)
 
     def _request(self) -> f.FetchRequest:
         partition = f.FetchPartition(
@@ -95,11 +92,6 @@ class Consumer:
             rack_id=self.rack,
             isolation_level=READ_COMMITTED if self.is_committed else 0,
         )
-
-    def _is_out_of_range(self, response: Any) -> bool:
-        if response.error_code or not response.responses:
-            return False
-        return bool(response.responses[0].partitions[0].error_code == ErrorCode.OFFSET_OUT_OF_RANGE)
 
     def _reset(self, leader: int) -> Generator[Step, Any, None]:
         """Continue at the log start after OFFSET_OUT_OF_RANGE.
@@ -139,12 +131,7 @@ class Consumer:
         answer = response.topics[0].partitions[0]
         return -1 if answer.error_code else int(answer.offset)
 
-    def _take(self, response: Any) -> bool:
-        if response.error_code or not response.responses:
-            return not response.error_code
-        answer = response.responses[0].partitions[0]
-        if answer.error_code:
-            return False
+    def _take(self, answer: f.PartitionData) -> None:
         fresh = []
         aborted = aborted_of(answer)
         data = memoryview(bytes(answer.records or b""))
@@ -159,4 +146,3 @@ class Consumer:
             # Compaction may have removed the last records of a batch, or all of them.
             self.position = max(self.position, header.last_offset + 1)
         self.client.history.poll(self.client.name, self.label or self.tp, fresh)
-        return True

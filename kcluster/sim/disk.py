@@ -52,11 +52,8 @@ class SimFile:
 
     def sync(self, content: bytes) -> None:
         """Make `content` durable: what the file had when the sync began. Newer bytes are not."""
-        stable = 0
-        if self.data.startswith(content):
-            stable = len(content)
         self.synced = content
-        self.stable = stable
+        self.stable = len(content) if self.data.startswith(content) else 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,13 +1,8 @@
-"""Faults of simulated disks: full, slow and failing disks, power failures, and damaged files.
-
-After a failed disk operation, the logs of a broker are offline until it restarts. So each of these
-faults returns a function that repairs the disk and restarts the process.
-"""
+"""Faults of simulated disks: full, slow and failing disks, power failures, and damaged files."""
 
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 from typing import Final
@@ -38,39 +33,23 @@ OPERATIONS: Final[tuple[Operation, ...]] = ("replace", "truncate", "rename", "de
 SLOW_SYNC_US: Final = (100_000, 1_500_000)
 GARBLED_BYTES_MAX: Final = SECTOR_BYTES
 
-Undo = Callable[[], None]
 
-
-def fill(cluster: SimCluster, id: int, random: Random) -> Undo:
+def fill(cluster: SimCluster, id: int, random: Random) -> None:
     disk = cluster.processes[id].disk
     cluster.note(f"full disk {id}")
     disk.capacity_bytes = disk.used_bytes() + random.randint(0, 400)
-    return lambda: replace(cluster, id)
 
 
-def tear(cluster: SimCluster, id: int, random: Random) -> Undo | None:
+def tear(cluster: SimCluster, id: int, random: Random) -> bool:
+    """Make the next write to some log fail. Returns False when the disk has no log."""
     disk = cluster.processes[id].disk
     logs = sorted(path for path in disk.files if path.endswith(".log"))
     if not logs:
-        return None
+        return False
     path = random.choice(logs)
     cluster.note(f"torn write {id} {path}")
     disk.short_next[path] = random.choice([0, 10, 70]), errno.EIO
-    return lambda: replace(cluster, id)
-
-
-def fail(cluster: SimCluster, id: int, operation: Operation) -> Undo:
-    """Make the next operation of a kind fail, whatever its file is."""
-    cluster.note(f"failed {operation} {id}")
-    cluster.processes[id].disk.fail_kind[operation] = errno.EIO
-    return lambda: replace(cluster, id)
-
-
-def replace(cluster: SimCluster, id: int) -> None:
-    """Repair the disk of a process, and restart the process."""
-    cluster.processes[id].disk.mend()
-    cluster.kill(id)
-    cluster.start(id)
+    return True
 
 
 def corrupt(cluster: SimCluster, id: int, random: Random) -> None:

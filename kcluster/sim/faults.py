@@ -11,6 +11,7 @@ because it syncs its log before it answers.
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from random import Random
@@ -19,6 +20,7 @@ from typing import Final
 from kcluster.model import COORDINATOR
 from kcluster.sim import disk_faults
 from kcluster.sim.cluster import SimCluster
+from kcluster.sim.disk import Operation
 from kcluster.sim.disk_faults import ON_DISKS
 from kcluster.sim.network import Weather
 from kcluster.sim.role_faults import ON_ROLES, RoleFaults
@@ -61,8 +63,16 @@ class Fault:
     kind: str
 
 
+def method_name(kind: str) -> str:
+    return "do_" + kind.replace(" ", "_")
+
+
 class Faults:
-    """Draws faults and carries them out, until `heal`."""
+    """Draws faults and carries them out, until `heal`.
+
+    `RoleFaults` causes the kinds of `ON_ROLES`. Each other kind has a method here, such as
+    `do_full_disk` for "full disk". It gets the fault's random numbers, a random broker, and the
+    time after which the fault ends."""
 
     def __init__(
         self,
@@ -89,35 +99,10 @@ class Faults:
         self._drawn = 0
         self._weather = cluster.network.weather
         self._stopping: set[int] = set()
-        self._failed_disks: dict[int, Callable[[], None]] = {}
-        """By process with a failed disk, the function that repairs the disk."""
+        self._failed_disks: set[int] = set()
+        """The processes whose disk has to be repaired."""
         self.is_over = False
         self._roles = RoleFaults(cluster, self._later)
-        self._injections: dict[str, Callable[[Random, int, int], None]] = {
-            "kill": self._kill,
-            "kill in turn": self._kill_in_turn,
-            "kill pair": self._kill_pair,
-            "coordinator": self._coordinator,
-            KILL_COMPACTOR: self._kill_compactors,
-            "pause": self._pause,
-            "stop": self._stop,
-            "cut": self._cut,
-            "isolate": self._isolate,
-            "split": self._split,
-            "weather": self._change_weather,
-            "hang up": self._hang_up,
-            "clock jump": self._jump_clock,
-            disk_faults.POWER: self._lose_power,
-            disk_faults.CORRUPT: self._corrupt,
-            "full disk": self._fill_disk,
-            "torn write": self._tear_write,
-            "failed fsync": self._fail_sync,
-            "failed roll": self._fail_roll,
-            "failed operation": self._fail_operation,
-            "slow disk": self._slow_disk,
-        }
-        """By kind of fault, the method that causes it. `RoleFaults` has those of `ON_ROLES`."""
-        assert {*self._injections, *ON_ROLES} == set(KINDS)
 
     def begin(self) -> None:
         self._later(self.random.randint(*self.pause_ms), self._next)
@@ -145,7 +130,7 @@ class Faults:
         if fault.kind in ON_ROLES:
             self._roles.inject(fault.kind, random, id, back_ms)
         else:
-            self._injections[fault.kind](random, id, back_ms)
+            getattr(self, method_name(fault.kind))(random, id, back_ms)
 
     def _any(self, random: Random, id: int) -> int:
         """The broker `id` or, in one of three cases, the coordinator."""
@@ -156,35 +141,35 @@ class Faults:
     def _start_later(self, back_ms: int, id: int) -> None:
         self._later(back_ms, lambda: self.cluster.start(id))
 
-    def _kill(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill(self, random: Random, id: int, back_ms: int) -> None:
         self.cluster.kill(id)
         self._start_later(back_ms, id)
 
-    def _kill_in_turn(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill_in_turn(self, random: Random, id: int, back_ms: int) -> None:
         id = random.choice([id, COORDINATOR])
         self.cluster.kill_at(id, random.randint(1, 12))
         self._start_later(back_ms, id)
 
-    def _kill_pair(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill_pair(self, random: Random, id: int, back_ms: int) -> None:
         for each in random.sample([COORDINATOR, *self.cluster.broker_ids], 2):
             self.cluster.kill(each)
             self._start_later(random.randint(1, back_ms), each)
 
-    def _coordinator(self, random: Random, id: int, back_ms: int) -> None:
+    def do_coordinator(self, random: Random, id: int, back_ms: int) -> None:
         lose = random.random() < 0.4
         (self.cluster.lose_power if lose else self.cluster.kill)(COORDINATOR)
         self._start_later(back_ms, COORDINATOR)
 
-    def _kill_compactors(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill_compactor(self, random: Random, id: int, back_ms: int) -> None:
         for each in self.cluster.broker_ids:
             self.cluster.compactors.kill(each)
 
-    def _pause(self, random: Random, id: int, back_ms: int) -> None:
+    def do_pause(self, random: Random, id: int, back_ms: int) -> None:
         id = self._any(random, id)
         self.cluster.pause(id)
         self._later(back_ms, lambda: self.cluster.resume(id))
 
-    def _stop(self, random: Random, id: int, back_ms: int) -> None:
+    def do_stop(self, random: Random, id: int, back_ms: int) -> None:
         self.cluster.stop(id)
         self._stopping.add(id)
         self._later(back_ms + 2000, lambda: self._stopped(id))
@@ -208,15 +193,15 @@ class Faults:
 
         self._later(back_ms, mend)
 
-    def _cut(self, random: Random, id: int, back_ms: int) -> None:
+    def do_cut(self, random: Random, id: int, back_ms: int) -> None:
         source, target = random.sample([COORDINATOR, *self.cluster.broker_ids], 2)
         self._cut_for([(source, target)], back_ms)
 
-    def _isolate(self, random: Random, id: int, back_ms: int) -> None:
+    def do_isolate(self, random: Random, id: int, back_ms: int) -> None:
         others = [each for each in self.cluster.processes if each != id]
         self._cut_between([id], others, back_ms)
 
-    def _split(self, random: Random, id: int, back_ms: int) -> None:
+    def do_split(self, random: Random, id: int, back_ms: int) -> None:
         everybody = list(self.cluster.processes)
         side = random.sample(everybody, random.randint(2, len(everybody) - 2))
         self._cut_between(side, [each for each in everybody if each not in side], back_ms)
@@ -225,7 +210,7 @@ class Faults:
         pairs = [(source, target) for source in one for target in other]
         self._cut_for([*pairs, *((target, source) for source, target in pairs)], back_ms)
 
-    def _change_weather(self, random: Random, id: int, back_ms: int) -> None:
+    def do_weather(self, random: Random, id: int, back_ms: int) -> None:
         network = self.cluster.network
         network.weather = Weather(
             delay_us=random.choice([(100, 300), (500, 20_000)]),
@@ -237,56 +222,62 @@ class Faults:
         if random.random() < 0.5:
             self._later(back_ms, lambda: setattr(network, "weather", self._weather))
 
-    def _hang_up(self, random: Random, id: int, back_ms: int) -> None:
+    def do_hang_up(self, random: Random, id: int, back_ms: int) -> None:
         self.cluster.connections.break_some(id, random)
 
-    def _jump_clock(self, random: Random, id: int, back_ms: int) -> None:
+    def do_clock_jump(self, random: Random, id: int, back_ms: int) -> None:
         far = random.randint(-CLOCK_JUMP_MAX_MS, CLOCK_JUMP_MAX_MS)
         self.cluster.set_clock(self._any(random, id), random.choice([0, far, far // 1000]))
 
     # --- disks ----------------------------------------------------------------------------
 
-    def _corrupt(self, random: Random, id: int, back_ms: int) -> None:
+    def do_corrupt(self, random: Random, id: int, back_ms: int) -> None:
         id = random.choice(self.victims)
         self.cluster.kill(id)
         disk_faults.corrupt(self.cluster, id, random)
         self._start_later(back_ms, id)
 
-    def _fill_disk(self, random: Random, id: int, back_ms: int) -> None:
-        self._repair_later(back_ms, id, disk_faults.fill(self.cluster, id, random))
+    def do_full_disk(self, random: Random, id: int, back_ms: int) -> None:
+        disk_faults.fill(self.cluster, id, random)
+        self._repair_later(back_ms, id)
 
-    def _tear_write(self, random: Random, id: int, back_ms: int) -> None:
-        self._repair_later(back_ms, id, disk_faults.tear(self.cluster, id, random))
+    def do_torn_write(self, random: Random, id: int, back_ms: int) -> None:
+        if disk_faults.tear(self.cluster, id, random):
+            self._repair_later(back_ms, id)
 
-    def _fail_sync(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._any(random, id)
-        self._repair_later(back_ms, id, disk_faults.fail(self.cluster, id, "sync"))
+    def do_failed_fsync(self, random: Random, id: int, back_ms: int) -> None:
+        self._fail(self._any(random, id), "sync", back_ms)
 
-    def _fail_roll(self, random: Random, id: int, back_ms: int) -> None:
-        self._repair_later(back_ms, id, disk_faults.fail(self.cluster, id, "roll"))
+    def do_failed_roll(self, random: Random, id: int, back_ms: int) -> None:
+        self._fail(id, "roll", back_ms)
 
-    def _fail_operation(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._any(random, id)
-        operation = random.choice(disk_faults.OPERATIONS)
-        self._repair_later(back_ms, id, disk_faults.fail(self.cluster, id, operation))
+    def do_failed_operation(self, random: Random, id: int, back_ms: int) -> None:
+        self._fail(self._any(random, id), random.choice(disk_faults.OPERATIONS), back_ms)
 
-    def _slow_disk(self, random: Random, id: int, back_ms: int) -> None:
+    def do_slow_disk(self, random: Random, id: int, back_ms: int) -> None:
         id = self._any(random, id)
         self.cluster.slow_disk(id, disk_faults.SLOW_SYNC_US)
         self._later(back_ms, lambda: self.cluster.slow_disk(id, None))
 
-    def _repair_later(self, back_ms: int, id: int, undo: Callable[[], None] | None) -> None:
-        """Call `undo` when the fault ends. It is None when there was nothing to break."""
-        if undo is not None:
-            self._failed_disks[id] = undo
-            self._later(back_ms + 500, lambda: self._repair(id))
+    def _fail(self, id: int, operation: Operation, back_ms: int) -> None:
+        """Make the next operation of a kind fail, whatever its file is."""
+        self.cluster.note(f"failed {operation} {id}")
+        self.cluster.processes[id].disk.fail_kind[operation] = errno.EIO
+        self._repair_later(back_ms, id)
+
+    def _repair_later(self, back_ms: int, id: int) -> None:
+        self._failed_disks.add(id)
+        self._later(back_ms + 500, lambda: self._repair(id))
 
     def _repair(self, id: int) -> None:
-        undo = self._failed_disks.pop(id, None)
-        if undo is not None:
-            undo()
+        """Repair a failed disk, and restart its process, whose logs are offline until then."""
+        if id in self._failed_disks:
+            self._failed_disks.remove(id)
+            self.cluster.processes[id].disk.mend()
+            self.cluster.kill(id)
+            self.cluster.start(id)
 
-    def _lose_power(self, random: Random, id: int, back_ms: int) -> None:
+    def do_power(self, random: Random, id: int, back_ms: int) -> None:
         dark = [id if self.anyone_loses_power else random.choice(self.victims)]
         if self.anyone_loses_power and random.random() < 0.5:
             # With flush.messages=1, the whole machine may have a power failure.

@@ -46,10 +46,6 @@ GROUP_SETTINGS = {
 """Very short sessions, so that some expire during a simulation."""
 
 
-REPEATED = 0.1
-"""How often an old commit is repeated, as a fraction of the times that offsets are fetched."""
-
-
 @dataclass(frozen=True, slots=True)
 class GroupPlan:
     """One group of the classic protocol, as drawn from the seed."""
@@ -359,6 +355,13 @@ def record_reads(
                     history.read((group, tp), who, partition.committed_offset, asked)
 
 
+def _find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
+    """Ask any broker for the id of a group's coordinator. Returns None when that fails."""
+    found = yield Call(client.some_broker(), fc.FindCoordinatorRequest(coordinator_keys=[group]), 4)
+    is_failed = found is None or found.coordinators[0].error_code
+    return None if is_failed else int(found.coordinators[0].node_id)
+
+
 class GroupLoad:
     """The consumer groups of a simulation. Each reads all topics."""
 
@@ -431,10 +434,8 @@ class GroupLoad:
                     for each in commits
                     if each.generation < newest.generation and each.member != newest.member
                 ]
-        found = yield Call(
-            client.some_broker(), fc.FindCoordinatorRequest(coordinator_keys=[group]), 4
-        )
-        if not old or found is None or found.coordinators[0].error_code:
+        coordinator = yield from _find_coordinator(client, group)
+        if not old or coordinator is None:
             return
         tp, was = client.random.choice(old)
         part = oc.OffsetCommitRequestPartition(
@@ -447,16 +448,14 @@ class GroupLoad:
             topics=[oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])],
         )
         commit = history.committing((group, tp), was.member, was.generation, was.offset)
-        response = yield Call(found.coordinators[0].node_id, request, 9)
+        response = yield Call(coordinator, request, 9)
         if response is not None:
             record_commits(history, response, {tp: commit})
 
     def _ask(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
         """Fetch the committed offsets of a group. Returns whether that succeeded."""
-        found = yield Call(
-            client.some_broker(), fc.FindCoordinatorRequest(coordinator_keys=[group]), 4
-        )
-        if found is None or found.coordinators[0].error_code:
+        coordinator = yield from _find_coordinator(client, group)
+        if coordinator is None:
             return False
         history, asked = client.history.groups, client.history.groups.moment()
         topics = [
@@ -466,9 +465,9 @@ class GroupLoad:
         request = of.OffsetFetchRequest(
             groups=[of.OffsetFetchRequestGroup(group_id=group, topics=topics)]
         )
-        response = yield Call(found.coordinators[0].node_id, request, 8)
+        response = yield Call(coordinator, request, 8)
         if response is None or response.groups[0].error_code:
             return False
-        if not self.coordinators.is_deposed(found.coordinators[0].node_id, group):
+        if not self.coordinators.is_deposed(coordinator, group):
             record_reads(history, group, client.name, response, asked)
         return True

@@ -75,7 +75,7 @@ class GroupStory:
         self,
         new_client: Callable[[str], SimClient],
         tell: Callable[[str], None],
-        finish: Callable[[SimClient, str], None],
+        finish: Callable[[SimClient, Task, str], None],
     ) -> None:
         self._new_client = new_client
         self._tell = tell
@@ -83,10 +83,9 @@ class GroupStory:
         self._members: dict[str, Member] = {}
 
     def _member(self, name: str) -> Member:
-        member = self._members.get(name)
-        if member is None:
-            member = self._members[name] = Member(self._new_client(name))
-        return member
+        if name not in self._members:
+            self._members[name] = Member(self._new_client(name))
+        return self._members[name]
 
     # --- finding the coordinator ----------------------------------------------------------
 
@@ -188,20 +187,12 @@ class GroupStory:
 
     def do_commit(self, words: list[str]) -> None:
         group, place, offset = words[:3]
-        tp = _partition(place)
-        request = OffsetCommitRequest(
-            group_id=group,
-            topics=[
-                OffsetCommitRequestTopic(
-                    name=tp.topic,
-                    partitions=[
-                        OffsetCommitRequestPartition(
-                            partition_index=tp.partition, committed_offset=int(offset)
-                        )
-                    ],
-                )
-            ],
+        tp = parse_partition(place)
+        part = OffsetCommitRequestPartition(
+            partition_index=tp.partition, committed_offset=int(offset)
         )
+        topic = OffsetCommitRequestTopic(name=tp.topic, partitions=[part])
+        request = OffsetCommitRequest(group_id=group, topics=[topic])
         name = words[4] if len(words) > 4 else "admin"
         if name != "admin":
             member = self._member(name)
@@ -212,7 +203,7 @@ class GroupStory:
 
     def do_offset(self, words: list[str]) -> None:
         group, place = words
-        tp = _partition(place)
+        tp = parse_partition(place)
         client = self._new_client("reader")
         topic = OffsetFetchRequestTopics(name=tp.topic, partition_indexes=[tp.partition])
         wanted = OffsetFetchRequestGroup(group_id=group, topics=[topic])
@@ -223,8 +214,7 @@ class GroupStory:
             offset = partition.committed_offset
             self._tell(f"{group} {place}: {offset if offset >= 0 else 'nothing committed'}")
 
-        client.run_task(task())
-        self._finish(client, "the coordinator has answered with the offset")
+        self._finish(client, task(), "the coordinator has answered with the offset")
 
     def _say(self, name: str, group: str, request: Message, version: int) -> None:
         def task() -> Task:
@@ -234,8 +224,7 @@ class GroupStory:
 
         # Use another connection, because a join of this member may still wait for its reply.
         client = self._new_client(name)
-        client.run_task(task())
-        self._finish(client, "an answer")
+        self._finish(client, task(), "an answer")
 
 
 def error_of(response: Any) -> int:
@@ -250,6 +239,6 @@ def error_of(response: Any) -> int:
     return 0
 
 
-def _partition(text: str) -> TopicPartition:
+def parse_partition(text: str) -> TopicPartition:
     topic, _, index = text.rpartition("-")
     return TopicPartition(topic, int(index))

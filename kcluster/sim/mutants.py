@@ -38,11 +38,6 @@ from kcluster.sim.simulation import Simulation
 from kcluster.sim.starter import end_with_starter
 from kcluster.sim.transaction_mutants import TRANSACTION_MUTANTS
 
-__all__ = [
-    "ALL_MUTANTS", "BUGS", "GROUP_MUTANTS", "INEXPRESSIBLE", "MUTANTS", "TRANSACTION_MUTANTS",
-    "Mutant",
-]  # fmt: skip
-
 MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS
 ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS
 
@@ -135,8 +130,7 @@ def _failure(seed: int, load: Load) -> Catch | None:
     try:
         result = simulation.run()
     except InvariantViolated as violated:
-        by = violated.rule
-        detail = str(violated)
+        by, detail = violated.rule, str(violated)
     except NotReached as missing:
         by, detail = "convergence", str(missing)
     except StepLimit as limit:
@@ -180,13 +174,15 @@ def hunt(name: str, start: int, seeds_max: int) -> Hunt:
     return Hunt(name, seeds_max, start + seeds_max - 1, None)
 
 
+def _pool(processes: int) -> ProcessPoolExecutor:
+    return ProcessPoolExecutor(processes, get_context("spawn"), initializer=end_with_starter)
+
+
 def hunts(
     names: Sequence[str], starts: Sequence[int], seeds_max: int, processes: int
 ) -> Iterator[tuple[Mutant, list[Hunt]]]:
     """Yield the searches for each mutant, in the order of `names`, as soon as they have ended."""
-    with ProcessPoolExecutor(
-        processes, mp_context=get_context("spawn"), initializer=end_with_starter
-    ) as pool:
+    with _pool(processes) as pool:
         running = [
             [pool.submit(hunt, name, start, seeds_max) for start in starts] for name in names
         ]
@@ -196,8 +192,7 @@ def hunts(
 
 def _seeds(found: Sequence[Hunt]) -> str:
     """The median number of seeds, or how many searches never caught the mutant."""
-    if any(each.catch is None for each in found):
-        missed = sum(each.catch is None for each in found)
+    if missed := sum(each.catch is None for each in found):
         return f"{missed} of {len(found)} never"
     return f"{median(each.seeds for each in found):g}"
 
@@ -231,18 +226,12 @@ HEADING = (
 
 def pins(found: Iterable[Hunt]) -> dict[str, dict[str, int]]:
     """For each mutant, the seed that catches it in the fewest steps."""
-    cheapest: dict[str, Hunt] = {}
+    cheapest: dict[str, dict[str, int]] = {}
     for each in found:
         best = cheapest.get(each.name)
-        if each.catch is not None and (
-            best is None or best.catch is None or each.catch.steps < best.catch.steps
-        ):
-            cheapest[each.name] = each
-    return {
-        name: {"seed": each.seed, "steps": each.catch.steps}
-        for name, each in sorted(cheapest.items())
-        if each.catch is not None
-    }
+        if each.catch is not None and (best is None or each.catch.steps < best["steps"]):
+            cheapest[each.name] = {"seed": each.seed, "steps": each.catch.steps}
+    return cheapest
 
 
 def lost(
@@ -252,9 +241,7 @@ def lost(
     state machine changes."""
     known = [name for name in names if name in pinned]
     seeds = [pinned[name]["seed"] for name in known]
-    with ProcessPoolExecutor(
-        processes, mp_context=get_context("spawn"), initializer=end_with_starter
-    ) as pool:
+    with _pool(processes) as pool:
         caught = pool.map(is_caught, known, seeds)
         return [name for name, is_still in zip(known, caught, strict=True) if not is_still]
 

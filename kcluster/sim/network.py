@@ -10,6 +10,7 @@ order.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from random import Random
@@ -94,7 +95,7 @@ class Network:
     """Links (source, target) on which all messages are lost. Each direction has its own entry."""
     losses: list[Loss] = field(default_factory=list)
     """Faults that concern only some kinds of messages."""
-    counts: dict[str, int] = field(default_factory=dict)
+    counts: Counter[str] = field(default_factory=Counter)
     """The number of messages that were sent, dropped, delivered and so on."""
     sent_hooks: list[Callable[[int, int, bus.Message], None]] = field(default_factory=list)
     """Called with (source, target, message) for every message that is sent."""
@@ -110,19 +111,19 @@ class Network:
     ) -> None:
         """Send a message. `source` and `target` are (id, incarnation), with 0 for an unknown
         incarnation."""
-        self.count("sent")
+        self.counts["sent"] += 1
         for hook in self.sent_hooks:
             hook(source[0], target[0], message)
         weather, random = self.weather, self.random
         link = source[0], target[0]
         if link in self.cuts or random.random() < weather.drop:
-            self.count("dropped")
+            self.counts["dropped"] += 1
             return
         extra_us = 0
         for loss in self.losses:
             if loss.hits(link[0], link[1], message):
                 if loss.late_us is None:
-                    self.count("dropped")
+                    self.counts["dropped"] += 1
                     return
                 extra_us = random.randint(*loss.late_us)
         envelope = bus.encode(bus.Envelope(*source, *target, message))
@@ -131,7 +132,7 @@ class Network:
             frames = self._garbled(frames)
         copies = 1
         if random.random() < weather.duplicate:
-            self.count("duplicated")
+            self.counts["duplicated"] += 1
             copies = 2
         for copy in range(copies):
             self._fly(link, frames, is_copy=copy > 0, extra_us=extra_us)
@@ -144,10 +145,10 @@ class Network:
         weather, random = self.weather, self.random
         arrival = self.scheduler.now_us + extra_us + draw(random, weather.delay_us)
         if extra_us:
-            self.count("late")
+            self.counts["late"] += 1
         elif is_copy or random.random() < weather.reorder:
             arrival += random.randint(0, weather.late_us)
-            self.count("late")
+            self.counts["late"] += 1
         else:
             if random.random() < weather.slow:
                 arrival += random.randint(0, weather.slow_us)
@@ -160,7 +161,7 @@ class Network:
         the records of a batch, so the batch's CRC covers it."""
         if self.noise.random() >= self.weather.garble:
             return frames
-        self.count("garbled")
+        self.counts["garbled"] += 1
         payload = list(frames.payload)
         index = self.noise.randrange(len(payload))
         payload[index] = payload[index][:-1] + bytes([payload[index][-1] ^ 1])
@@ -168,10 +169,10 @@ class Network:
 
     def _arrive(self, link: tuple[int, int], frames: Frames) -> None:
         if link in self.cuts:
-            self.count("dropped")
+            self.counts["dropped"] += 1
             return
         if self.deliver(link[1], frames):
-            self.count("delivered")
+            self.counts["delivered"] += 1
             return
         held = self._held.setdefault(link[1], [])
         held.append((link[0], frames))
@@ -180,8 +181,5 @@ class Network:
     def opened(self, id: int) -> None:
         """A process has started: deliver the messages that waited for its id."""
         for source, frames in self._held.pop(id, []):
-            self.count("inherited")
+            self.counts["inherited"] += 1
             self._fly((source, id), frames, is_copy=False)
-
-    def count(self, fate: str) -> None:
-        self.counts[fate] = self.counts.get(fate, 0) + 1

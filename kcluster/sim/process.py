@@ -17,6 +17,7 @@ import msgspec
 
 from kcluster.core.turn import Core, DiskOperation, Event, StoodStill, Timer, Turn, run_turn
 from kcluster.errors import DiskError
+from kcluster.model import TopicPartition
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import Frames
 from kcluster.sim.scheduler import MS, Scheduler, draw
@@ -154,11 +155,7 @@ class Process:
         if self.state == PAUSED:
             return
         arrivals, self.inbox = self.inbox, []
-        events: list[Event] = []
-        for arrival in arrivals:
-            event = self._event(arrival)
-            if event is not None:
-                events.append(event)
+        events = [event for event in map(self._event, arrivals) if event is not None]
         if self._is_first:
             # The first turn has no events: the state machine opens its logs and sends messages.
             self._is_first = False
@@ -230,4 +227,8 @@ class Process:
 
     def see(self, name: str) -> Any:
         """An attribute of the state machine, for checks. None when the process does not run."""
-        return getattr(self.core, name, None) if self.core is not None else None
+        return getattr(self.core, name, None)
+
+    def replica(self, tp: TopicPartition) -> Any:
+        """A broker's replica of a partition. None when it has none, or does not run."""
+        return (self.see("replicas") or {}).get(tp)

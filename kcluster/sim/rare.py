@@ -147,8 +147,8 @@ class RareStates:
         """
         counts = self._cluster.network.counts
         out = Counter(self.reached)
-        out["message inherited"] = counts.get("inherited", 0)
-        out["stale message dropped"] = counts.get("stale", 0)
+        out["message inherited"] = counts["inherited"]
+        out["stale message dropped"] = counts["stale"]
         return +out
 
     # --- processes ------------------------------------------------------------------------

@@ -19,7 +19,9 @@ import msgspec
 
 import kcluster
 from kcluster.errors import UsageError
-from kcluster.sim.trial import Failure, Outcome, Trial, fault_kinds, rare_states
+from kcluster.sim.faults import KINDS
+from kcluster.sim.rare import RARE_STATES
+from kcluster.sim.trial import Failure, Outcome, Trial
 
 SCHEMA = 1
 """The version of the file's format, and of what `kcluster sim -o json` prints."""
@@ -184,8 +186,8 @@ def summarize(
 ) -> Summary:
     """Sum up the outcomes of `seeds`. Other outcomes do not count, and the seed of `trial` does not
     matter."""
-    faults = Counter(dict.fromkeys(fault_kinds(), 0))
-    reached = Counter(dict.fromkeys(rare_states(), 0))
+    faults = Counter(dict.fromkeys(KINDS, 0))
+    reached = Counter(dict.fromkeys(RARE_STATES, 0))
     failures = []
     steps = simulated_ms = done = 0
     for outcome in sorted(outcomes, key=lambda each: each.seed):

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from random import Random
-from typing import Any, Final
+from typing import Final
 
 from kcluster.check.history import History
 from kcluster.model import COORDINATOR, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
@@ -65,6 +65,14 @@ Wait = Generator[int, None, None]
 """A sequence of faults. It yields how many ms to wait before the next step."""
 
 
+def _until(condition: Callable[[], bool], within_ms: int) -> Wait:
+    """Wait until the condition holds, or until `within_ms` have passed."""
+    for _ in range(within_ms // LOOK_MS):
+        if condition():
+            return
+        yield LOOK_MS
+
+
 class RoleFaults:
     """Carries out the faults of this file."""
 
@@ -86,14 +94,14 @@ class RoleFaults:
             case "preferred election":
                 self._elect()
             case _:
-                self._go(self._sequence(kind, random, id))
+                self._go(self._sequence(kind, random))
 
     def _go(self, wait: Wait) -> None:
         delay_ms = next(wait, None)
         if delay_ms is not None:
             self._later(delay_ms, lambda: self._go(wait))
 
-    def _sequence(self, kind: str, random: Random, id: int) -> Wait:
+    def _sequence(self, kind: str, random: Random) -> Wait:
         tp = self._some_partition(random)
         if tp is None:
             return
@@ -134,26 +142,23 @@ class RoleFaults:
 
     def _followers(self, tp: TopicPartition, leader: int) -> list[int]:
         """The followers of a partition, in the order in which the controller elects them."""
-        replica = (self.cluster.processes[leader].see("replicas") or {}).get(tp)
+        replica = self.cluster.processes[leader].replica(tp)
         if replica is None or replica.leader is None:
             return []
         return [each for each in replica.leader.replicas if each != leader]
 
     def _end(self, tp: TopicPartition, broker: int) -> int:
         """The end of a broker's log; 0 when the broker does not run."""
-        replica = (self.cluster.processes[broker].see("replicas") or {}).get(tp)
+        replica = self.cluster.processes[broker].replica(tp)
         return replica.log.written_end if replica is not None and replica.log is not None else 0
 
     def _grown(self, tp: TopicPartition, broker: int, end: int) -> Wait:
         """Wait until a broker's log is longer than `end`, or until WRITES_WITHIN_MS have passed."""
-        for _ in range(WRITES_WITHIN_MS // LOOK_MS):
-            if self._end(tp, broker) > end:
-                return
-            yield LOOK_MS
+        return _until(lambda: self._end(tp, broker) > end, WRITES_WITHIN_MS)
 
     def _is_full(self, tp: TopicPartition) -> bool:
         _, leader = self._leader(tp)
-        replica = (self.cluster.processes[leader].see("replicas") or {}).get(tp)
+        replica = self.cluster.processes[leader].replica(tp)
         state = replica.leader if replica is not None else None
         return state is not None and len(state.isr) == len(state.replicas)
 
@@ -205,11 +210,8 @@ class RoleFaults:
         elector = self._elector
         self.cluster.note("preferred election")
 
-        def task() -> Generator[Any, Any, None]:
-            request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000)
-            yield Call(elector.some_broker(), request, 2, 2000)
-
-        elector.run_task(task())
+        request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000)
+        elector.call(Call(elector.some_broker(), request, 2, 2000), lambda response: None)
 
     def _rounds(self, random: Random, tp: TopicPartition, *, is_replicated: bool) -> Wait:
         """Replace the leader of a partition several times. Unless `is_replicated`, some followers
@@ -277,17 +279,11 @@ class RoleFaults:
                 yield from self._grown(tp, successor, self._end(tp, leader))
             yield random.choice([0, random.randint(0, 500)])
             undo()
-            for _ in range(FULL_WITHIN_MS // LOOK_MS):
-                if self._is_full(tp):
-                    break
-                yield LOOK_MS
+            yield from _until(lambda: self._is_full(tp), FULL_WITHIN_MS)
 
     def _deposed(self, tp: TopicPartition, epoch: int) -> Wait:
         """Wait until a broker leads in a newer epoch than `epoch`."""
-        for _ in range(DEPOSED_WITHIN_MS // LOOK_MS):
-            if self._leader(tp)[0] > epoch:
-                return
-            yield LOOK_MS
+        return _until(lambda: self._leader(tp)[0] > epoch, DEPOSED_WITHIN_MS)
 
     def _depose(self, way: str, leader: int) -> Callable[[], None]:
         """Make another broker the leader. Returns a function that ends the fault."""

@@ -38,12 +38,13 @@ from kcluster.check.history import History
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, ReadingBegun
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, TopicPartition
+from kcluster.model import COORDINATOR
 from kcluster.sim.admin import create_topic, delete_topic, reassign
 from kcluster.sim.clients import Call, Producer, SimClient, Task, metadata_request
-from kcluster.sim.cluster import Make, NotReached, SimCluster
+from kcluster.sim.cluster import NotReached, SimCluster
 from kcluster.sim.consumer import Consumer
-from kcluster.sim.group_story import GroupStory, named
+from kcluster.sim.cores import make_broker, make_controller
+from kcluster.sim.group_story import GroupStory, named, parse_partition
 from kcluster.sim.network import Loss, Weather
 from kcluster.sim.process import Process
 from kcluster.sim.scheduler import MS
@@ -65,25 +66,18 @@ class ScriptError(AssertionError):
         super().__init__(f"{line!r}: {problem}")
 
 
-def partition_of(text: str) -> TopicPartition:
-    topic, _, index = text.rpartition("-")
-    return TopicPartition(topic, int(index))
-
-
 class Script:
     """One run of a story."""
 
-    def __init__(self, make_broker: Make, make_controller: Make) -> None:
-        self.make_broker = make_broker
-        self.make_controller = make_controller
+    def __init__(self) -> None:
         self.brokers = 3
         self.settings: dict[str, str] = {}
         self.out: list[str] = []
         self.history = History()
         self._cluster: SimCluster | None = None
-        self._client: SimClient | None = None
-        self._sending: list[tuple[SimClient, int]] = []
-        self._names = 0
+        self._sending: list[SimClient] = []
+        self._names = 1
+        """The number in the name of the newest client. The name seeds its random numbers."""
         self._groups = GroupStory(self._named_client, self.tell, self._finish)
 
     @property
@@ -130,15 +124,14 @@ class Script:
             return
         self._cluster = SimCluster(
             "script",
-            make_broker=self.make_broker,
-            make_controller=self.make_controller,
+            make_broker=make_broker,
+            make_controller=make_controller,
             brokers=self.brokers,
             settings=self.settings,
         )
         self._cluster.network.weather = Weather(delay_us=(200, 200))
         self._cluster.ended_hooks.append(self._ended)
         self._watch = Watch(self._cluster)
-        self._client = self._new_client()
         self._cluster.start_all()
         cluster = self._cluster
         cluster.run_until(
@@ -208,7 +201,7 @@ class Script:
 
     def do_fail(self, words: list[str]) -> None:
         disk = self.cluster.processes[_id(words[0])].disk
-        tp = partition_of(words[1])
+        tp = parse_partition(words[1])
         segments = [name for name in disk.list(str(tp)) if name.endswith(".log")]
         path = f"{tp}/{segments[-1]}" if segments else f"{tp}/{0:020}.log"
         room = int(words[4]) if len(words) > 4 else 0
@@ -229,7 +222,12 @@ class Script:
         if code != ErrorCode.NONE:
             self.tell(ErrorCode(code).name)
 
-    def _finish(self, client: SimClient, what: str) -> None:
+    def _finish(self, client: SimClient, task: Task, what: str) -> None:
+        """Run a task to its end. `what` is shown if it does not end in time."""
+        client.run_task(task)
+        self._await(client, what)
+
+    def _await(self, client: SimClient, what: str) -> None:
         self.cluster.run_until(lambda: client.running == 0, BOUND_MS, what)
 
     def do_create(self, words: list[str]) -> None:
@@ -240,23 +238,17 @@ class Script:
             brokers = [int(id) for id in plain[plain.index("on") + 1].split(",")]
             assignments = [brokers] * int(plain[1])
         client = self._new_client()
+        partitions, replicas = int(plain[1]), int(plain[2])
         creation = create_topic(
-            client,
-            plain[0],
-            int(plain[1]),
-            int(plain[2]),
-            configs=configs,
-            assignments=assignments,
+            client, plain[0], partitions, replicas, configs=configs, assignments=assignments
         )
-        client.run_task(self._told(creation))
-        self._finish(client, "the topic is created")
+        self._finish(client, self._told(creation), "the topic is created")
         if "retention.ms" in configs:
             self._watch.deletions.may_age(plain[0], int(configs["retention.ms"]))
 
     def do_delete(self, words: list[str]) -> None:
         client = self._new_client()
-        client.run_task(self._told(delete_topic(client, words[0])))
-        self._finish(client, "the topic is deleted")
+        self._finish(client, self._told(delete_topic(client, words[0])), "the topic is deleted")
 
     def do_reassign(self, words: list[str]) -> None:
         replicas = None if words[1] == "cancel" else [int(id) for id in words[1].split(",")]
@@ -265,22 +257,20 @@ class Script:
         def task() -> Task:
             error = None
             while error is None:  # Without a reply, ask another broker.
-                error = yield from reassign(client, partition_of(words[0]), replicas)
+                error = yield from reassign(client, parse_partition(words[0]), replicas)
             if error != ErrorCode.NONE:
                 self.tell(error.name)
 
-        client.run_task(task())
-        self._finish(client, "the reassignment is answered")
+        self._finish(client, task(), "the reassignment is answered")
 
-    def _send(self, words: list[str]) -> tuple[SimClient, int]:
+    def do_send(self, words: list[str]) -> None:
         options = dict(word.split("=", 1) for word in words[1:] if "=" in word)
         acks = {"all": -1, "1": 1, "0": 0}[options.get("acks", "all")]
         values = [word.encode() for word in words[1:] if "=" not in word and word != "plain"]
         client = self._new_client()
-        before = len(self.history.sends)
         producer = Producer(
             client,
-            partition_of(words[0]),
+            parse_partition(words[0]),
             acks=acks,
             is_idempotent="plain" not in words and acks == -1,
             in_flight=1,
@@ -289,19 +279,16 @@ class Script:
             values=values,
         )
         client.run_task(producer.task())
-        return client, before
+        self._sending.append(client)
 
     def do_produce(self, words: list[str]) -> None:
-        self._sending.append(self._send(words))
+        self.do_send(words)
         self.do_await([])
 
-    def do_send(self, words: list[str]) -> None:
-        self._sending.append(self._send(words))
-
     def do_await(self, words: list[str]) -> None:
-        for client, before in self._sending:
-            self._finish(client, "all sends have an outcome")
-            for sent in self.history.sends[before:]:
+        for client in self._sending:
+            self._await(client, "all sends have an outcome")
+            for sent in self.history.sends:
                 if sent.producer == client.name:
                     where = f" at {sent.offset}" if sent.offset >= 0 else ""
                     error = f" ({sent.error})" if sent.error else ""
@@ -315,7 +302,7 @@ class Script:
         options = dict(word.split("=", 1) for word in words[1:])
         consumer = Consumer(
             client,
-            partition_of(words[0]),
+            parse_partition(words[0]),
             position=int(options.get("from", "0")),
             max_bytes=int(options.get("max", "1048576")),
         )
@@ -329,7 +316,7 @@ class Script:
     def do_read(self, words: list[str]) -> None:
         client = self._new_client()
         options = dict(word.split("=", 1) for word in words[3:])
-        tp = partition_of(words[0])
+        tp = parse_partition(words[0])
 
         def task() -> Task:
             while tp.topic not in client.topic_ids:
@@ -345,12 +332,11 @@ class Script:
             response = yield Call(int(words[2]), request, 17)
             self.tell(_fetched(response) if response is not None else "no answer")
 
-        client.run_task(task())
-        self._finish(client, "the fetch is answered")
+        self._finish(client, task(), "the fetch is answered")
 
     def do_ends(self, words: list[str]) -> None:
         client = self._new_client()
-        tp = partition_of(words[0])
+        tp = parse_partition(words[0])
         wanted = fe.OffsetForLeaderPartition(partition=tp.partition, leader_epoch=int(words[4]))
         topic = fe.OffsetForLeaderTopic(topic=tp.topic, partitions=[wanted])
 
@@ -364,12 +350,11 @@ class Script:
                 f"epoch {answer.leader_epoch} ends at {answer.end_offset}" if is_found else name
             )
 
-        client.run_task(task())
-        self._finish(client, "a broker has answered where the epoch ends")
+        self._finish(client, task(), "a broker has answered where the epoch ends")
 
     def do_metadata(self, words: list[str]) -> None:
         client = self._new_client()
-        tp = partition_of(words[0])
+        tp = parse_partition(words[0])
         found: list[str] = []
 
         def task() -> Task:
@@ -380,8 +365,7 @@ class Script:
             leaders = [p.leader_id for p in partitions if p.partition_index == tp.partition]
             found.append(f"{waited}: leader {leaders[0] if leaders else 'unknown'}")
 
-        client.run_task(task())
-        self._finish(client, "a broker has answered with metadata")
+        self._finish(client, task(), "a broker has answered with metadata")
         self.tell(found[0])
 
     def do_freeze(self, words: list[str]) -> None:
@@ -400,7 +384,7 @@ class Script:
             raise ScriptError(" ".join(words), f"it is {found}\n{story}")
 
     def _claim(self, words: list[str]) -> Callable[[], str]:
-        what, tp = words[0], partition_of(words[1])
+        what, tp = words[0], parse_partition(words[1])
 
         def state() -> str:
             core: Any = self.cluster.processes[COORDINATOR].core
@@ -417,8 +401,7 @@ class Script:
             return str(value) or "none"
 
         def replica() -> str:
-            core: Any = self.cluster.processes[int(words[3])].core
-            found = core.replicas.get(tp) if core is not None else None
+            found = self.cluster.processes[int(words[3])].replica(tp)
             if found is None:
                 return "unknown"
             log = found.log
@@ -432,11 +415,10 @@ class Script:
         return replica if what in ("start", "end", "hw") else state
 
     def do_state(self, words: list[str]) -> None:
-        tp = partition_of(words[0])
+        tp = parse_partition(words[0])
         for id in self.cluster.broker_ids:
             process = self.cluster.processes[id]
-            core: Any = process.core
-            replica = core.replicas.get(tp) if core is not None else None
+            replica = process.replica(tp)
             if replica is None:
                 continue
             seen = replica_seen(process, tp, replica)

@@ -16,7 +16,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from kcluster.check.anomalies import Anomalies, find
@@ -24,7 +25,7 @@ from kcluster.check.history import History
 from kcluster.model import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.sim import options as drawing
 from kcluster.sim.admin import create_topic
-from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, Changes
+from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, Changes
 from kcluster.sim.clients import Producer, SimClient
 from kcluster.sim.cluster import CoreArguments, SimCluster
 from kcluster.sim.consumer import Consumer
@@ -67,7 +68,6 @@ class Result:
     """The number of faults of each kind."""
     reached: Counter[str]
     """How often each rare state was reached, by its name in `RARE_STATES`."""
-    journal: list[str] = field(default_factory=list)
 
     @property
     def is_good(self) -> bool:
@@ -92,7 +92,6 @@ class Simulation:
         *,
         fault_ms: int = 12_000,
         kinds: tuple[str, ...] | None = None,
-        brokers: int | None = None,
         topics: dict[str, int] | None = None,
         groups: int | None = None,
         consumer_groups: int | None = None,
@@ -116,7 +115,7 @@ class Simulation:
             seed,
             make_broker=make_broker,
             make_controller=self._make_controller,
-            brokers=brokers or options.brokers,
+            brokers=options.brokers,
             settings=options.settings
             | self.transactions.settings(options.settings["min.insync.replicas"]),
         )
@@ -251,7 +250,6 @@ class Simulation:
             converged_ms,
             Counter(fault.kind for fault in self.faults.done),
             self.reached,
-            cluster.journal,
         )
 
     def partitions(self) -> list[TopicPartition]:
@@ -311,10 +309,8 @@ class Simulation:
             max_bytes = (500, 500, 1, 500)[number]
             late = Consumer(self._client(f"late{number}/{tp}"), tp, max_bytes=max_bytes)
             late.is_from_latest = number == 3
-            self.cluster.scheduler.after(
-                choice.randint(0, self.fault_ms) * MS,
-                lambda late=late: self._consume(late, is_waited_for=False),  # type: ignore[misc]
-            )
+            begin = partial(self._consume, late, is_waited_for=False)
+            self.cluster.scheduler.after(choice.randint(0, self.fault_ms) * MS, begin)
 
     def _consume(self, consumer: Consumer, *, is_waited_for: bool = True) -> None:
         consumer.deleted = self._deleted
@@ -329,31 +325,29 @@ class Simulation:
         return self.watch.deletions.start(topic_id, tp.partition)
 
     def _administer(self) -> None:
-        changes, choice = self.options.changes, self._choice
-        if "topic" in changes:
-            self.changes.recreate_topic()
-        if "churn" in changes:
-            self.changes.recreate_under_load()
-        if drawing.BATCHES in changes:
-            self.changes.recreate_wide_topic()
-        if "reassign" in changes:
+        wanted, changes = self.options.changes, self.changes
+        if "topic" in wanted:
+            changes.start(BRIEF, changes.recreate_topic)
+        if "churn" in wanted:
+            changes.start(CHURN, changes.recreate_under_load)
+        if drawing.BATCHES in wanted:
+            changes.start(WIDE, changes.recreate_wide_topic)
+        if "reassign" in wanted:
             pause_ms = SimCluster.stream(self.seed, "reassignments").choice([200, 1500, 4000])
-            self.changes.reassign(self._movable, self.cluster.broker_ids, pause_ms)
+            changes.start("reassign", changes.reassign, self._movable, pause_ms)
         for topic, count in list(self.topics.items()):
-            if "partitions" in changes:
-                after_ms = choice.randint(0, self.fault_ms)
-                self.changes.grow(
-                    topic, count + 1, after_ms,
-                    lambda topic=topic, count=count: self._grown(topic, count),  # type: ignore[misc]
-                )  # fmt: skip
-            if "config" in changes:
-                self.changes.configure(topic)
-        if "records" in changes and not self.options.is_compacted:
-            self.changes.delete_records(self.partitions)
-        if drawing.CLOCK in changes:
-            self.changes.advance()
-        if drawing.QUOTAS in changes:
-            self.changes.limit(lambda: [client.name for client in self.clients])
+            if "partitions" in wanted:
+                after_ms = self._choice.randint(0, self.fault_ms)
+                grown = partial(self._grown, topic, count)
+                changes.start(f"grow {topic}", changes.grow, topic, count + 1, after_ms, grown)
+            if "config" in wanted:
+                changes.start(f"configure {topic}", changes.configure, topic)
+        if "records" in wanted and not self.options.is_compacted:
+            changes.start("delete records", changes.delete_records, self.partitions)
+        if drawing.CLOCK in wanted:
+            changes.start("clock", changes.advance)
+        if drawing.QUOTAS in wanted:
+            changes.start("limit", changes.limit, lambda: [client.name for client in self.clients])
 
     def _movable(self) -> list[TopicPartition]:
         """The partitions that may be reassigned. Most entries are partitions with producers."""
@@ -384,12 +378,10 @@ class Simulation:
         if busy:
             return f"clients are still busy: {[client.name for client in busy]}"
         for tp in self.partitions():
-            missing = self.verdict.missing(tp, self.consumers, self.groups.missing)
-            if missing:
+            if missing := self.verdict.missing(tp, self.consumers, self.groups.missing):
                 return missing
         for tp in self.transactions.partitions:
-            missing = self.verdict.missing(tp, self.consumers)
-            if missing:
+            if missing := self.verdict.missing(tp, self.consumers):
                 return missing
         if open := self.watch.ledger.transactions.open():
             return open

@@ -26,9 +26,9 @@ import msgspec
 from kcluster.check.seen import InvariantViolated
 from kcluster.errors import UsageError
 from kcluster.sim.cluster import NotReached, StepLimit
-from kcluster.sim.faults import KINDS, Fault
-from kcluster.sim.mutants import ALL_MUTANTS, Mutant
-from kcluster.sim.rare import RARE_STATES
+from kcluster.sim.faults import Fault
+from kcluster.sim.mutant import Mutant
+from kcluster.sim.mutants import ALL_MUTANTS
 from kcluster.sim.simulation import Result, Simulation
 
 FAULT_MS = 12_000
@@ -50,7 +50,7 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
     without: str = ""
     """The numbers of skipped faults, in the format of `Numbers`."""
     mutant: str = ""
-    """A name of `mutants()`."""
+    """A name of `ALL_MUTANTS`."""
 
     def command(self, *extra: str, seeds: range | None = None) -> str:
         """The shell command that runs this trial, or the same options with other `seeds`."""
@@ -164,8 +164,7 @@ def _failed_checks(result: Result) -> Failure:
 def _raised(error: Exception) -> Failure:
     match error:
         case InvariantViolated():
-            rule = error.rule
-            return Failure([rule], _cut(str(error)))
+            return Failure([error.rule], _cut(str(error)))
         case NotReached() | StepLimit():
             return Failure([type(error).__name__], _cut(str(error)))
     # A failed assertion, or another bug. Its place in the code identifies it.
@@ -237,31 +236,17 @@ class Numbers:
         )
 
 
-# --- what exists ------------------------------------------------------------------------------
-
-
-def mutants() -> dict[str, Mutant]:
-    return ALL_MUTANTS
+# --- mutants ----------------------------------------------------------------------------------
 
 
 def find_mutant(name: str) -> Mutant:
     """Find a mutant by its name, or by a part of it that is unique. Raises UsageError otherwise."""
-    known = mutants()
-    if name in known:
-        return known[name]
-    found = [each for each in known if name.lower() in each.lower()]
+    if name in ALL_MUTANTS:
+        return ALL_MUTANTS[name]
+    found = [each for each in ALL_MUTANTS if name.lower() in each.lower()]
     if len(found) == 1:
-        return known[found[0]]
+        return ALL_MUTANTS[found[0]]
     what = f"{len(found)} mutants have {name!r} in their name" if found else f"no mutant {name!r}"
     raise UsageError(
-        what, f"there are {', '.join(found or known)}", "kcluster sim --mutant list", 2
+        what, f"there are {', '.join(found or ALL_MUTANTS)}", "kcluster sim --mutant list", 2
     )
-
-
-def rare_states() -> dict[str, str]:
-    """The description of each rare state, by name."""
-    return RARE_STATES
-
-
-def fault_kinds() -> list[str]:
-    return sorted(set(KINDS))

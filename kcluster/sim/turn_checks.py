@@ -303,11 +303,10 @@ class TurnChecks:
     def _lies_in_a_batch(self, broker: int, tp: TopicPartition, start: int, end: int) -> bool:
         """Whether `start` and `end` lie in the same batch. `end` may be an old high watermark, and
         compaction may have merged the batches around it."""
-        replicas = self._cluster.processes[broker].see("replicas") or {}
-        if tp not in replicas or replicas[tp].log is None:
+        replica = self._cluster.processes[broker].replica(tp)
+        if replica is None or replica.log is None:
             return False
-        log = replicas[tp].log
-        data = peek(log, start, 1, log.written_end)
+        data = peek(replica.log, start, 1, replica.log.written_end)
         return bool(data) and read_header(data).last_offset >= end
 
     def _dead_leaders(self, broker: int, response: Any) -> None:

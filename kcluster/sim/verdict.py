@@ -48,8 +48,7 @@ class Verdict:
         ends = set()
         starts = {}
         for id in state.replicas:
-            core = self._core(id)
-            replica = core.replicas.get(tp) if core is not None else None
+            replica = self.cluster.processes[id].replica(tp)
             if (
                 replica is None
                 or replica.offline

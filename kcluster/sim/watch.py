@@ -251,8 +251,7 @@ class Watch:
         """Whether the committed batch at `offset` is from an earlier leader epoch than the
         broker's.
         """
-        core: Any = self.cluster.processes[broker].core
-        replica = core.replicas.get(tp) if core is not None else None
+        replica = self.cluster.processes[broker].replica(tp)
         if replica is None or offset < 0:
             return False
         batch = self.ledger.partition(bytes(replica.topic_id), tp).at(offset)
@@ -265,8 +264,7 @@ class Watch:
         exists."""
         if topic_id != ZERO_TOPIC_ID:
             return topic_id
-        core: Any = self.cluster.processes[self._at].core
-        replica = core.replicas.get(tp) if core is not None else None
+        replica = self.cluster.processes[self._at].replica(tp)
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
     def _leaving(self, request: Message, response: Any, which: Asked) -> None:

@@ -220,7 +220,7 @@ class SimWorld:
         """Decode a message. Returns None when it is for another incarnation, or from an old one."""
         envelope = bus.decode(frames.envelope)
         if not bus.accepts(envelope, self.id, self.incarnation, self.known):
-            self.network.count("stale")
+            self.network.counts["stale"] += 1
             return None
         if envelope.source == SUPERVISOR and isinstance(envelope.message, bus.Announce):
             for process in envelope.message.processes:

@@ -48,10 +48,10 @@ class Producing(Application[ProducerCore]):
         is_tombstone = key is not None and not mark and chance.random() < TOMBSTONES
         value = f"{client.name}/{self._count}".encode() + mark
         self._count += 1
-        sent = client.history.send(
-            client.name, tp, value, self.core.settings.acks,
-            is_idempotent=True, key=key, is_tombstone=is_tombstone,
-        )  # fmt: skip
+        sent = Sent(
+            client.name, tp, value, self.core.settings.acks, key=key, is_tombstone=is_tombstone
+        )
+        client.history.sends.append(sent)
         self.core.send(
             tp.topic,
             None if is_tombstone else value,

@@ -3,7 +3,7 @@
 import pytest
 
 from kcluster.check.anomalies import find
-from kcluster.check.history import FAIL, OK, UNKNOWN, History
+from kcluster.check.history import FAIL, OK, UNKNOWN, History, Sent
 from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
@@ -12,7 +12,8 @@ TP = TopicPartition("orders", 0)
 def good():
     history = History()
     for index, value in enumerate([b"a", b"b", b"c"]):
-        sent = history.send("p", TP, value, -1, is_idempotent=True)
+        sent = Sent("p", TP, value, -1)
+        history.sends.append(sent)
         sent.outcome, sent.offset = OK, index
     log = [(0, b"a"), (1, b"b"), (2, b"c")]
     history.logs[TP] = {1: list(log), 2: list(log)}
@@ -26,7 +27,7 @@ def test_a_correct_history_has_no_anomalies():
 
 def test_a_record_with_an_unknown_outcome_may_be_in_the_log_or_not():
     history = good()
-    history.send("p", TP, b"d", -1, is_idempotent=True).outcome = UNKNOWN
+    history.sends.append(Sent("p", TP, b"d", -1, outcome=UNKNOWN))
     assert not find(history)
     for log in history.logs[TP].values():
         log.append((3, b"d"))

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.check.anomalies import find
 from kcluster.check.compacted import CompactedTruth
-from kcluster.check.history import OK, History
+from kcluster.check.history import OK, History, Sent
 from kcluster.check.seen import BatchSeen, InvariantViolated, RecordSeen
 from kcluster.model import TopicPartition
 
@@ -82,7 +82,8 @@ def test_a_replica_keeps_the_last_value_of_each_key(truth: CompactedTruth) -> No
 def test_a_missing_record_is_lost_only_without_a_later_one_of_its_key() -> None:
     history = History(compacted={TP: {0: b"a", 1: b"b", 2: b"a"}})
     for offset, key in enumerate((b"a", b"b", b"a")):
-        sent = history.send("p", TP, b"%d" % offset, -1, is_idempotent=True, key=key)
+        sent = Sent("p", TP, b"%d" % offset, -1, key=key)
+        history.sends.append(sent)
         sent.outcome, sent.offset = OK, offset
     history.logs[TP] = {1: [(1, b"1"), (2, b"2")], 2: [(0, b"0"), (1, b"1"), (2, b"2")]}
     history.poll("c", TP, [(1, b"1")])

@@ -17,7 +17,8 @@ import psutil
 import pytest
 
 from kcluster.cli import main
-from kcluster.sim.trial import Outcome, Trial, mutants, run
+from kcluster.sim.mutants import ALL_MUTANTS
+from kcluster.sim.trial import Outcome, Trial, run
 
 SHORT = ["--fault-ms", "500"]
 
@@ -72,7 +73,7 @@ def test_a_seed_in_json_has_a_schema(capsys: pytest.CaptureFixture[str]) -> None
 
 def caught() -> tuple[Trial, Outcome]:
     """A trial of a mutant that fails after more than 3 faults, and its outcome."""
-    for name in mutants():
+    for name in ALL_MUTANTS:
         for seed in range(2, 5):
             trial = Trial(seed, 4000, mutant=name)
             outcome = run(trial)
@@ -110,17 +111,17 @@ def test_a_seed_that_passes_cannot_be_shrunk(capsys: pytest.CaptureFixture[str])
 def test_mutants_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["sim", "--mutant", "list"]) == 0
     listed = capsys.readouterr().out
-    assert all(name in listed for name in mutants())
+    assert all(name in listed for name in ALL_MUTANTS)
     code, found = as_json(capsys, "--mutant", "list")
     assert code == 0
-    assert [each["name"] for each in found["mutants"]] == list(mutants())
+    assert [each["name"] for each in found["mutants"]] == list(ALL_MUTANTS)
 
 
 def test_an_unknown_mutant_lists_those_there_are(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["sim", "--seed", "1", "--mutant", "no such bug"]) == 2
     said = capsys.readouterr().err
     assert said.startswith("error: no mutant 'no such bug'")
-    assert all(name in said for name in mutants())
+    assert all(name in said for name in ALL_MUTANTS)
 
 
 # --- many seeds -------------------------------------------------------------------------------

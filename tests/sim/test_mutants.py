@@ -18,7 +18,6 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.broker.broker import BrokerCore
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.mutant import Mutant, patch
 from kcluster.sim.mutants import (
     ALL_MUTANTS,
@@ -111,7 +110,7 @@ def test_a_mutant_breaks_the_story_of_its_bug(name):
     story = (SCRIPTS / f"{STORIES[name]}.txt").read_text()
     with ALL_MUTANTS[name].applied():
         try:
-            told = Script(make_broker, make_controller).run(story)
+            told = Script().run(story)
         except AssertionError:
             # An invariant is violated, or an expectation of the story fails.
             return

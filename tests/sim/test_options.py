@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kcluster.sim.disk_faults import CORRUPT, POWER
-from kcluster.sim.faults import KINDS
+from kcluster.sim.faults import KINDS, Faults, method_name
 from kcluster.sim.options import CHANGES, Options, draw
+from kcluster.sim.role_faults import ON_ROLES
 
 
 @pytest.fixture(scope="module")
@@ -48,3 +49,8 @@ def test_bytes_are_lost_on_fewer_brokers_than_acknowledge_a_write(
 @pytest.mark.parametrize("change", CHANGES)
 def test_every_change_is_in_some_seeds(change: str, drawn: list[Options]) -> None:
     assert sum(change in options.changes for options in drawn) > len(drawn) / 20
+
+
+def test_each_kind_of_fault_has_a_method_that_causes_it() -> None:
+    methods = {name for name in vars(Faults) if name.startswith("do_")}
+    assert methods == {method_name(kind) for kind in KINDS if kind not in ON_ROLES}

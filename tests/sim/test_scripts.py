@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.script import Script
 
 SCRIPTS = sorted((Path(__file__).parent.parent / "scripts").glob("*.txt"))
@@ -18,7 +17,7 @@ SCRIPTS = sorted((Path(__file__).parent.parent / "scripts").glob("*.txt"))
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_a_story_has_the_expected_output(path):
     before = path.read_text()
-    after = Script(make_broker, make_controller).run(before)
+    after = Script().run(before)
     if os.environ.get("KCLUSTER_REWRITE"):
         path.write_text(after)
     else:
