@@ -64,8 +64,12 @@ class Outcome:
         return statistics.median(map(figure, self.rounds))
 
     def spread(self, figure: Callable[[Round], float]) -> float:
-        values = [figure(each) for each in self.rounds]
-        return (max(values) - min(values)) / statistics.median(values)
+        return spread([figure(each) for each in self.rounds])
+
+
+def spread(values: list[float]) -> float:
+    median = statistics.median(values)
+    return (max(values) - min(values)) / median if median else 0.0
 
 
 def mb_per_s(each: Round) -> float:

@@ -39,9 +39,8 @@ class Connection:
     def __init__(self, address: Address, security: ClientSecurity | None = None) -> None:
         """Connect. UsageError if that fails."""
         self.security = security
-        self.socket = connected(address, security)
+        self.socket = connected(address, security, WARN_AFTER_S)
         self.name = address_text(*address)
-        self.socket.settimeout(WARN_AFTER_S)
         self._correlation = 0
         self._versions: dict[int, tuple[int, int]] = {}
 
@@ -118,8 +117,8 @@ class Connection:
         return view
 
 
-def connected(address: Address, security: ClientSecurity | None) -> socket.socket:
-    """A connection on which requests can be sent. UsageError if that fails."""
+def connected(address: Address, security: ClientSecurity | None, timeout_s: float) -> socket.socket:
+    """A connection on which requests can be sent, with this timeout. UsageError if that fails."""
     try:
         if security is None:
             opened = socket.create_connection(address, CONNECT_S)
@@ -136,6 +135,7 @@ def connected(address: Address, security: ClientSecurity | None) -> socket.socke
         ) from None
     opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     opened.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SOCKET_BUFFER_BYTES)
+    opened.settimeout(timeout_s)
     return opened
 
 

@@ -12,7 +12,7 @@ import time
 from typing import Final
 
 from kcluster.bench.connection import ANSWER_S, CLIENT_ID, Address, connected
-from kcluster.bench.produce import Round, percentile
+from kcluster.bench.produce import Round, percentiles_us
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.frame import request_frame
@@ -30,8 +30,7 @@ _BATCH: Final = struct.Struct(">qi11xi")
 class Reader:
     def __init__(self, topic: str, leader: Address, security: ClientSecurity | None = None) -> None:
         self._topic = topic
-        self._socket = connected(leader, security)
-        self._socket.settimeout(ANSWER_S)
+        self._socket = connected(leader, security, ANSWER_S)
         self._buffer = bytearray(2 * FETCH_BYTES)
         # The response's fields before the records: correlation id, throttle time, error, session,
         # one topic with its name, one partition with index, error, high watermark, last stable
@@ -63,15 +62,7 @@ class Reader:
             offset = following if following > offset else 0
             before, now = now, time.perf_counter()
             latencies.append(now - before)
-        latencies.sort()
-        return Round(
-            now - began,
-            len(latencies),
-            read,
-            records,
-            percentile(latencies, 0.50) * 1e6,
-            percentile(latencies, 0.99) * 1e6,
-        )
+        return Round(now - began, len(latencies), read, records, *percentiles_us(latencies))
 
     def _ask(self, offset: int) -> memoryview:
         """The response to a request for the records from `offset` on, without its length."""

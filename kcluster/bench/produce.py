@@ -18,7 +18,6 @@ from __future__ import annotations
 import random
 import select
 import socket
-import struct
 import time
 from collections import deque
 from dataclasses import dataclass, field
@@ -27,6 +26,8 @@ from typing import Final
 from kcluster.bench.connection import CLIENT_ID, Address, connected
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.wire.frame import request_frame
+from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from kcluster.wire.records import Record, build_batch
 
 VERSION: Final = 7
@@ -183,11 +184,11 @@ class Connections:
         self._poll = select.poll()
         for partition in range(load.partitions):
             frames = [
-                (produce_head(topic, partition, load.acks, len(batch)), batch) for batch in batches
+                (produce_head(topic, partition, load.acks, batch), batch) for batch in batches
             ]
             for _ in range(load.connections):
                 connection = _ProduceConnection(
-                    _connect(leaders[partition], security),
+                    connected(leaders[partition], security, STUCK_S),
                     partition,
                     frames,
                     4 + answer_size(topic),
@@ -236,15 +237,8 @@ class Connections:
                     batches += more
                     open_requests += more
         seconds = time.perf_counter() - began
-        latencies.sort()
-        return Round(
-            seconds,
-            batches,
-            int(batches * self.batch_bytes),
-            batches * self.records_in_batch,
-            percentile(latencies, 0.50) * 1e6,
-            percentile(latencies, 0.99) * 1e6,
-        )
+        size, records = int(batches * self.batch_bytes), batches * self.records_in_batch
+        return Round(seconds, batches, size, records, *percentiles_us(latencies))
 
     def _send_without_acks(self, deadline: float, batches: int) -> int:
         """Send as fast as the sockets accept data, because there are no responses with acks=0.
@@ -258,41 +252,22 @@ class Connections:
         return sent
 
 
-def percentile(ordered: list[float], part: float) -> float:
-    return ordered[min(len(ordered) - 1, int(len(ordered) * part))] if ordered else 0.0
-
-
-def _connect(address: Address, security: ClientSecurity | None) -> socket.socket:
-    connection = connected(address, security)
-    connection.settimeout(STUCK_S)
-    return connection
+def percentiles_us(latencies: list[float]) -> tuple[float, float]:
+    """The median and the 99th percentile, in microseconds, of latencies in seconds."""
+    ordered = sorted(latencies) or [0.0]
+    return ordered[len(ordered) // 2] * 1e6, ordered[int(len(ordered) * 0.99)] * 1e6
 
 
 # --- the bytes of Produce version 7, one topic with one partition ---------------------------
 
 
-def produce_head(topic: str, partition: int, acks: int, batch_bytes: int) -> bytes:
+def produce_head(topic: str, partition: int, acks: int, batch: bytearray) -> bytes:
     """The bytes of a request before the batch, with the length prefix. The correlation id is always
     0, because responses arrive in the order of the requests."""
-    client_id, name = CLIENT_ID.encode(), topic.encode()
-    body = struct.pack(
-        f">hhih{len(client_id)}shhiih{len(name)}siii",
-        0,
-        VERSION,
-        0,
-        len(client_id),
-        client_id,
-        -1,  # no transactional id
-        acks,
-        TIMEOUT_MS,
-        1,
-        len(name),
-        name,
-        1,
-        partition,
-        batch_bytes,
-    )
-    return struct.pack(">i", len(body) + batch_bytes) + body
+    part = PartitionProduceData(index=partition, records=batch)
+    data = TopicProduceData(name=topic, partition_data=[part])
+    request = ProduceRequest(acks=acks, timeout_ms=TIMEOUT_MS, topic_data=[data])
+    return b"".join(request_frame(request, VERSION, 0, CLIENT_ID))[: -len(batch)]
 
 
 def error_position(topic: str) -> int:

@@ -39,25 +39,14 @@ def create(
     replication_factor: int,
     configs: dict[str, str],
 ) -> None:
-    answer = connection.ask(
-        CreateTopicsRequest(
-            topics=[
-                CreatableTopic(
-                    name=topic,
-                    num_partitions=partitions,
-                    replication_factor=replication_factor,
-                    assignments=[],
-                    configs=[
-                        CreatableTopicConfig(name=name, value=value)
-                        for name, value in configs.items()
-                    ],
-                )
-            ],
-            timeout_ms=15_000,
-        ),
-        CreateTopicsResponse,
+    wanted = CreatableTopic(
+        name=topic,
+        num_partitions=partitions,
+        replication_factor=replication_factor,
+        configs=[CreatableTopicConfig(name=name, value=value) for name, value in configs.items()],
     )
-    [created] = answer.topics
+    request = CreateTopicsRequest(topics=[wanted], timeout_ms=15_000)
+    [created] = connection.ask(request, CreateTopicsResponse).topics
     if created.error_code:
         code = ErrorCode(created.error_code)
         raise UsageError(
@@ -84,13 +73,10 @@ def leaders(connection: Connection, topic: str, partitions: int) -> dict[int, Ad
     """Wait until each partition has a leader and all its replicas are in sync. Returns the address
     of the leader of each partition. ApiError after `LEADERS_S`."""
     deadline, has_warned = time.monotonic() + LEADERS_S, False
+    wanted = MetadataRequestTopic(name=topic)
+    request = MetadataRequest(topics=[wanted], allow_auto_topic_creation=False)
     while True:
-        answer = connection.ask(
-            MetadataRequest(
-                topics=[MetadataRequestTopic(name=topic)], allow_auto_topic_creation=False
-            ),
-            MetadataResponse,
-        )
+        answer = connection.ask(request, MetadataResponse)
         brokers = {broker.node_id: (broker.host, broker.port) for broker in answer.brokers}
         found = {
             partition.partition_index: brokers[partition.leader_id]

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from kcluster.bench import server_cpu, topic
-from kcluster.bench.compare import Plan, Target, writing
+from kcluster.bench.compare import Plan, Target, spread, writing
 from kcluster.bench.connection import Address, Connection
 from kcluster.bench.fetch import Reader
 from kcluster.bench.produce import Load, Round
@@ -182,7 +182,7 @@ def compare(
                     if attempt == ATTEMPTS:
                         raise
                     note(f"{workload.name}, again: {error}")
-            yield from _results(workload, clusters, done)
+            yield from _results(workload, done)
 
 
 def _warm_up(
@@ -205,7 +205,7 @@ def _warm_up(
 
 def _is_steady(done: Rounds) -> bool:
     last = THROUGHPUT[2](done)[-STEADY_ROUNDS:]
-    return len(last) == STEADY_ROUNDS and _spread(last) < STEADY_SPREAD
+    return len(last) == STEADY_ROUNDS and spread(last) < STEADY_SPREAD
 
 
 def _run(workload: Workload, clusters: list[MeasuredCluster], rounds: int) -> list[Rounds]:
@@ -220,9 +220,7 @@ def _run(workload: Workload, clusters: list[MeasuredCluster], rounds: int) -> li
     return done
 
 
-def _results(
-    workload: Workload, clusters: list[MeasuredCluster], done: list[Rounds]
-) -> Iterator[Result]:
+def _results(workload: Workload, done: list[Rounds]) -> Iterator[Result]:
     for name, unit, read in workload.figures:
         values = [read(each) for each in done]
         yield Result(
@@ -230,10 +228,5 @@ def _results(
             name,
             unit,
             tuple(statistics.median(each) if each else None for each in values),
-            tuple(_spread(each) if each else 0.0 for each in values),
+            tuple(spread(each) if each else 0.0 for each in values),
         )
-
-
-def _spread(values: list[float]) -> float:
-    median = statistics.median(values)
-    return (max(values) - min(values)) / median if median else 0.0

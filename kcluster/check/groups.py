@@ -20,14 +20,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from kcluster.check import ownership
-from kcluster.check.ownership import Ownership
+from kcluster.check.ownership import GroupPartition, Ownership
 from kcluster.model import TopicPartition
 
 NEVER = -1
 """The committed offset of a partition that has none."""
-
-GroupPartition = tuple[str, TopicPartition]
-"""A group's id, and one partition that it reads."""
 
 
 @dataclass(slots=True)
@@ -168,7 +165,7 @@ def _possible_commits(read: Read, commits: Sequence[Committed]) -> Iterator[Comm
             commit.offset == read.offset
             and commit.asked < read.answered
             and not commit.is_refused
-            and not any(_replaces(later, commit) for later in before)
+            and not any(_rank(later) > _rank(commit) for later in before)
         ):
             yield commit
 
@@ -186,11 +183,6 @@ def _learn(read: Read, commits: Sequence[Committed]) -> None:
     ]
     if len(accepted) == 1 and accepted[0].acknowledged is None:
         accepted[0].acknowledged = read.answered
-
-
-def _replaces(later: Committed, earlier: Committed) -> bool:
-    """Whether an acknowledged commit was certainly accepted after another."""
-    return _rank(later) > _rank(earlier)
 
 
 def _rank(commit: Committed) -> tuple[int, int]:
@@ -214,9 +206,7 @@ def _skipped(
     """The record below the commit that a member received last, and when."""
     for commit in sorted(commits, key=lambda each: each.offset):
         while at < len(offsets) and offsets[at] < commit.offset:
-            moment = given.get(offsets[at])
-            if moment is None:
-                moment = 1 << 62
+            moment = given.get(offsets[at], 1 << 62)
             if moment > latest:
                 latest, latest_offset = moment, offsets[at]
             at += 1

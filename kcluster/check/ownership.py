@@ -27,31 +27,22 @@ class Hold:
     """The time in which a member holds a partition. All times are moments of `GroupHistory`."""
 
     member: str
+    asked: int
+    """When the heartbeat was sent whose reply assigned the partition."""
     since: int
-    """When the reply that assigned the partition arrived."""
+    """When that reply arrived."""
     claims: list[tuple[int, int]] = field(default_factory=list)
     """The heartbeats that claimed the partition and were accepted: (sent, answered)."""
-
-
-@dataclass(frozen=True, slots=True)
-class Gift:
-    """A heartbeat's reply that assigned a partition to a member that did not hold it."""
-
-    member: str
-    asked: int
-    answered: int
 
 
 @dataclass(slots=True)
 class Ownership:
     holds: dict[GroupPartition, list[Hold]] = field(default_factory=dict)
-    gifts: dict[GroupPartition, list[Gift]] = field(default_factory=dict)
     _held: dict[tuple[GroupPartition, str], Hold] = field(default_factory=dict)
 
     def given(self, place: GroupPartition, member: str, asked: int, answered: int) -> None:
-        hold = self._held[place, member] = Hold(member, answered)
+        hold = self._held[place, member] = Hold(member, asked, answered)
         self.holds.setdefault(place, []).append(hold)
-        self.gifts.setdefault(place, []).append(Gift(member, asked, answered))
 
     def claimed(self, place: GroupPartition, member: str, asked: int, answered: int) -> None:
         """Note that a heartbeat in which `member` claims the partition was accepted."""
@@ -66,16 +57,12 @@ class Ownership:
 def find(ownership: Ownership) -> Iterator[tuple[str, str]]:
     """Yield (name, example) for each anomaly."""
     for place, holds in sorted(ownership.holds.items()):
-        gifts = ownership.gifts.get(place, ())
         for hold in holds:
             if len(hold.claims) < 2:
                 continue
             first_answered, last_asked = hold.claims[0][1], hold.claims[-1][0]
-            for gift in gifts:
-                if (
-                    gift.member != hold.member
-                    and first_answered < gift.asked
-                    and gift.answered < last_asked
-                ):
-                    yield "two-holders", f"{place[0]} {place[1]}: {hold.member} and {gift.member}"
+            for other in holds:
+                is_between = first_answered < other.asked and other.since < last_asked
+                if other.member != hold.member and is_between:
+                    yield "two-holders", f"{place[0]} {place[1]}: {hold.member} and {other.member}"
                     break

@@ -121,22 +121,31 @@ _ADDED_SUFFIX: Final = re.compile(r"\.(deleted|cleaned|swap|tmp)$")
 def kind_of(name: str) -> str:
     """The kind of a file with this name, such as "offset index"; "" if it is not known."""
     name = _ADDED_SUFFIX.sub("", name)
-    found = next((suffix for suffix in _BY_SUFFIX if name.endswith(suffix)), "")
     if name in _BY_NAME:
         return _BY_NAME[name][0]
-    return _BY_SUFFIX[found][0] if found else ""
+    return next((kind for suffix, (kind, _) in _BY_SUFFIX.items() if name.endswith(suffix)), "")
 
 
 def dump(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
     """Yield the entries of a file. `kind_of` must know its name."""
     name = _ADDED_SUFFIX.sub("", path.name)
     if name in _BY_NAME:
-        yield from _BY_NAME[name][1](path.read_bytes())
+        data = path.read_bytes()
+        try:
+            yield from _BY_NAME[name][1](data)
+        except CorruptLogError as error:
+            # The checksum of a text file is wrong, so any of its lines may be damaged.
+            for number, line in enumerate(data.decode("utf-8", "backslashreplace").splitlines(), 1):
+                yield Fact(f"line {number}", line)
+            yield Flaw(0, str(error))
     elif name.endswith(LOG):
         yield from dump_log(path, with_records=with_records)
     else:
         suffix = next(suffix for suffix in _BY_SUFFIX if name.endswith(suffix))
-        yield from _BY_SUFFIX[suffix][1](path)
+        try:
+            yield from _BY_SUFFIX[suffix][1](path)
+        except CorruptLogError as error:
+            yield Flaw(0, str(error))
 
 
 # --- indexes --------------------------------------------------------------------------------
@@ -172,10 +181,7 @@ _ORDER: Final = "the entries are not in ascending order"
 
 def _ends_at(files: ReadOnlyFiles, log: str, position: int, offset: int) -> bool:
     head = files.read(log, position, HEADER_BYTES)
-    if len(head) < HEADER_BYTES:
-        return False
-    header = HEADER.unpack(head)
-    return last_offset_of(header) == offset
+    return len(head) == HEADER_BYTES and last_offset_of(HEADER.unpack(head)) == offset
 
 
 def _time_index(path: Path) -> Iterator[Entry]:
@@ -195,11 +201,7 @@ def _time_index(path: Path) -> Iterator[Entry]:
 
 def _transaction_index(path: Path) -> Iterator[Entry]:
     index = TransactionIndex(path.name)
-    try:
-        index.load(path.read_bytes(), max(file_offset(path), 0))
-    except CorruptLogError as error:
-        yield Flaw(0, str(error))
-        return
+    index.load(path.read_bytes(), max(file_offset(path), 0))
     for aborted in index:
         yield AbortedEntry(*aborted)
 
@@ -208,11 +210,7 @@ def _transaction_index(path: Path) -> Iterator[Entry]:
 
 
 def _producers(path: Path) -> Iterator[Entry]:
-    try:
-        known = Producers.decode(path.read_bytes())
-    except CorruptLogError as error:
-        yield Flaw(0, str(error))
-        return
+    known = Producers.decode(path.read_bytes())
     for id, (epoch, batches) in known.view().items():
         for first, last, base, end, timestamp in batches:
             yield ProducerBatch(id, epoch, first, last, base, end, timestamp)
@@ -223,11 +221,7 @@ def _producers(path: Path) -> Iterator[Entry]:
 
 
 def _metadata_snapshot(path: Path) -> Iterator[Entry]:
-    try:
-        image = snapshot.decode_snapshot(path.read_bytes())
-    except CorruptLogError as error:
-        yield Flaw(0, str(error))
-        return
+    image = snapshot.decode_snapshot(path.read_bytes())
     yield Fact("next_offset", image.next_offset)
     if image.next_offset != file_offset(path) >= 0:
         yield Flaw(
@@ -243,37 +237,17 @@ def _metadata_snapshot(path: Path) -> Iterator[Entry]:
 
 
 def _epochs(data: bytes) -> Iterator[Entry]:
-    try:
-        found = leader_epochs.LeaderEpochs.decode(data).entries()
-    except CorruptLogError as error:
-        yield from _lines(data, str(error))
-        return
-    for epoch, start_offset in found:
+    for epoch, start_offset in leader_epochs.LeaderEpochs.decode(data).entries():
         yield EpochStart(epoch, start_offset)
 
 
 def _offsets(data: bytes) -> Iterator[Entry]:
-    try:
-        found = checkpoints.parse_offsets(data)
-    except CorruptLogError as error:
-        yield from _lines(data, str(error))
-        return
-    for tp, offset in found.items():
+    for tp, offset in checkpoints.parse_offsets(data).items():
         yield CheckpointedOffset(tp.topic, tp.partition, offset)
 
 
-def _lines(data: bytes, what: str) -> Iterator[Entry]:
-    """The lines of a text file with a wrong checksum. Any of them may be damaged."""
-    for number, line in enumerate(data.decode("utf-8", "backslashreplace").splitlines(), 1):
-        yield Fact(f"line {number}", line)
-    yield Flaw(0, what)
-
-
 def _partition_metadata(data: bytes) -> Iterator[Entry]:
-    try:
-        yield Fact("topic_id", topic_id_text(partition_metadata.parse_metadata(data)))
-    except CorruptLogError as error:
-        yield from _lines(data, str(error))
+    yield Fact("topic_id", topic_id_text(partition_metadata.parse_metadata(data)))
 
 
 def _damage_mark(data: bytes) -> Iterator[Entry]:

@@ -157,9 +157,9 @@ def _replicas(
             high_watermarks.append(own.high_watermark)
         elif tp in watermarks.get(broker, {}):
             high_watermarks.append(watermarks[broker][tp])
-        name = cluster.data_dir(broker).name
+        directory = cluster.data_dir(broker)
         found.append(
-            CheckedReplica(tp, broker, cluster.data_dir(broker), name, topic.id, is_in_sync, end)
+            CheckedReplica(tp, broker, directory, directory.name, topic.id, is_in_sync, end)
         )
     # Brokers report one after the other, so a follower may have reported an earlier state.
     ends = [replica.end for replica in found if replica.is_in_sync and replica.is_running]
@@ -207,7 +207,7 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
                 at = here[id].position + _first_difference(data, held[most])
                 by_id[id].add(here[id].path, f"differs from broker {most}", offset, at)
                 differs.add(id)
-    _check_ends(replicas, ends, high_watermark, differs)
+    _check_ends(replicas, ends, high_watermark)
     return batches
 
 
@@ -225,12 +225,10 @@ def _first_difference(one: bytes, other: bytes) -> int:
     return next((at for at, (a, b) in pairs if a != b), min(len(one), len(other)))
 
 
-def _check_ends(
-    replicas: list[CheckedReplica], ends: dict[int, int], high_watermark: int, differs: set[int]
-) -> None:
+def _check_ends(replicas: list[CheckedReplica], ends: dict[int, int], high_watermark: int) -> None:
     for replica in replicas:
         end = ends.get(replica.broker, 0)
-        if replica.found or replica.broker in differs:
+        if replica.found:
             continue
         if end < high_watermark and replica.is_in_sync and not replica.is_running:
             what = f"ends at offset {end}, below the high watermark {high_watermark}"
@@ -261,7 +259,7 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
             what, offset = found[id, most]
             path, position = log.place_of(offset)
             log.replica.add(path, f"{what} broker {most}", offset, position)
-    _check_ends(replicas, {log.replica.broker: log.end for log in logs}, high_watermark, set())
+    _check_ends(replicas, {log.replica.broker: log.end for log in logs}, high_watermark)
     return sum(log.batches for log in logs)
 
 

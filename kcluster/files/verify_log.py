@@ -9,7 +9,7 @@ delete them. Such changes can look like damage, so `verify` checks a running clu
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, TypeVar
 
 from kcluster.core.log import damage, leader_epochs
 from kcluster.core.log.index import OffsetIndex, TimeIndex
@@ -25,6 +25,8 @@ from kcluster.files.verify_transactions import IndexCheck, OpenTransactions
 from kcluster.wire.batch_header import Field, last_offset_of, size_of
 
 OFFSET_DIGITS: Final = 20
+
+Index = TypeVar("Index", OffsetIndex, TimeIndex)
 
 
 def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
@@ -43,19 +45,14 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
     _check_small_files(replica, files, names)
     epochs = _epochs(replica, files, names)
     bases = base_offsets(names, LOG)
-    expected = bases[0] if bases else 0
     transactions = OpenTransactions(files)
     for number, base_offset in enumerate(bases):
         if 0 <= replica.end <= base_offset:
             return
         path = f"{directory}/{file_name(base_offset, LOG)}"
-        if base_offset != expected:
-            what = f"begins at offset {base_offset}, but the segment before ends at {expected}"
-            replica.add(path, what, expected)
-            return
         replica.segments += 1
         is_last = number + 1 == len(bases)
-        index = IndexCheck()
+        expected, index = base_offset, IndexCheck()
         for batch in _check_segment(replica, files, path, base_offset, epochs, is_last=is_last):
             expected = batch.last_offset + 1
             index.add(batch, transactions.add(batch))
@@ -135,23 +132,21 @@ def _indexes(
     replica: CheckedReplica, files: ReadOnlyFiles, path: str, base_offset: int, *, is_sealed: bool
 ) -> tuple[dict[int, int], dict[int, int]]:
     """{position: last offset of the batch there}, {last offset: timestamp}."""
-    offsets, times = OffsetIndex(), TimeIndex()
-    index, time_index = sibling(path, INDEX), sibling(path, TIME_INDEX)
-    for name in (index, time_index):
+
+    def read(kind: type[Index], suffix: str) -> Index:
+        """The index, or an empty one if it is missing or damaged."""
+        name = sibling(path, suffix)
         size = files.size(name)
         if size < 0:
             if is_sealed:
                 replica.add(name, "is missing")
-            continue
-        data = files.read(name, 0, size)
-        read: OffsetIndex | TimeIndex | None
-        read = OffsetIndex.decode(data) if name == index else TimeIndex.decode(data)
-        if read is None:
-            replica.add(name, "is not a valid index")
-        elif isinstance(read, OffsetIndex):
-            offsets = read
+        elif (found := kind.decode(files.read(name, 0, size))) is not None:
+            return found
         else:
-            times = read
+            replica.add(name, "is not a valid index")
+        return kind()
+
+    offsets, times = read(OffsetIndex, INDEX), read(TimeIndex, TIME_INDEX)
     return (
         {at: base_offset + o for o, at in zip(offsets.offsets, offsets.positions, strict=True)},
         {base_offset + o: time for time, o in zip(times.timestamps, times.offsets, strict=True)},

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from kcluster.check.groups import Committed, GroupHistory, GroupPartition
+from kcluster.check.groups import Committed, GroupHistory
+from kcluster.check.ownership import GroupPartition
 from kcluster.check.seen import require
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.consumer import Consumed, ConsumerSettings, From

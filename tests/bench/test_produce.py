@@ -32,7 +32,7 @@ def test_a_record_larger_than_a_batch_gets_its_own_batch() -> None:
 
 def test_our_codec_reads_the_finished_request() -> None:
     [batch, *_], _ = produce.build(Load(batch_bytes=3000, record_bytes=100))
-    head = produce.produce_head("a-topic", 3, -1, len(batch))
+    head = produce.produce_head("a-topic", 3, -1, batch)
     frame = memoryview(bytearray(head + batch))
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
     header, position = parse_request_header(frame[4:])
