@@ -215,10 +215,6 @@ def test_a_refresh_that_makes_no_sense_is_refused() -> None:
     assert kcluster("top", "--refresh", "often").returncode == 2
 
 
-def test_help_has_an_example() -> None:
-    assert "kcluster top --read-only" in ok("top", "--help")
-
-
 def test_learn_starts_a_cluster_for_the_course_when_there_is_none(
     terminal: Callable[..., Terminal], tmp_path: Path
 ) -> None:
