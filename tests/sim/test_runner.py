@@ -14,6 +14,7 @@ from kcluster.errors import UsageError
 from kcluster.sim.results import Header, ResultsFile, summarize
 from kcluster.sim.runner import WorkerFailed, Workers
 from kcluster.sim.trial import DIED, HUNG, Failure, Outcome, Trial, in_words, run
+from tests.seeds import quick_first
 
 LIMIT_S = 50.0
 TOY = """
@@ -40,7 +41,7 @@ def toys(jobs: int, limit_s: float) -> Workers:
     return Workers(jobs, limit_s, command=(sys.executable, "-c", TOY))
 
 
-@pytest.mark.parametrize("jobs", [1, 2, 8])
+@pytest.mark.parametrize("jobs", quick_first([2, 1, 8], 1))
 def test_a_worker_that_hangs_or_dies_is_the_failure_of_its_own_seed(jobs):
     before = children()
     with toys(jobs, 3.0) as workers:
