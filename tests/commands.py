@@ -2,7 +2,7 @@
 
     kcluster("status") --> server process: has imported all commands --fork--> runs the command
 
-`write_program` makes a program that does the same, for shell scripts.
+`program` and `write_program` do the same for commands with an input, and for shell scripts.
 
 A new interpreter needs 0.4 s of processor time to import what a command needs, a fork 0.02 s. The
 server has no threads and runs no command itself, so each command begins with the same state as in a
@@ -63,10 +63,15 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
         )
 
 
+def program() -> list[str]:
+    """The words that another process can run in place of `kcluster` while this process lives."""
+    client = Path(__file__).with_name("command_client.py")
+    return [sys.executable, "-IS", str(client), str(_address())]
+
+
 def write_program(path: Path) -> None:
     """Write a program that shell scripts can run as `kcluster` while this process lives."""
-    words = [sys.executable, "-IS", str(Path(__file__).with_name("command_client.py")), _address()]
-    path.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, words))} "$@"\n')
+    path.write_text(f'#!/bin/sh\nexec {shlex.join(program())} "$@"\n')
     path.chmod(0o755)
 
 

@@ -269,7 +269,9 @@ def test_a_broker_killed_while_it_is_compacted_takes_its_compactor_along_and_com
 def test_nothing_is_left_behind_when_the_cluster_goes_down(live_home: Path) -> None:
     made = LiveCluster("short-lived", options={"log.cleaner.backoff.ms": "100"})
     topic = made.topic("busy", configs=CONFIGS)
-    pid, _ = catch_compactor(made, Writing(made, topic))
+    writing = Writing(made, topic)
+    writing.write(2000)  # No compactor runs before the first segment is full.
+    pid, _ = catch_compactor(made, writing)
     made.close()
     comm = Path(f"/proc/{pid}/comm")
     assert not comm.exists() or not comm.read_text().startswith("kc-compact")

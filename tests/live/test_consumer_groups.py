@@ -77,7 +77,7 @@ def test_a_live_group_goes_to_the_consumer_protocol_and_back(
     # as it may in the shared cluster long after a broker has come back.
     cluster = own_cluster("conversion", options=CONSUMER_GROUP_OPTIONS)
     brokers = KclusterBrokers(cluster.bootstrap, cluster.control)
-    run = Run(brokers, quick([LIBRARY], strategy="range"), new_topic())
+    run = Run(brokers, quick([LIBRARY], members=2, strategy="range"), new_topic())
     admin = Admin(cluster.bootstrap)
 
     def type_of_group() -> str:

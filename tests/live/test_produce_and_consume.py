@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.client import Admin, Producer
 from kcluster.observe.snapshot import ClusterSnapshot
-from tests.commands import kcluster
+from tests.commands import kcluster, program
 from tests.live.conftest import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -24,7 +24,7 @@ READ_COMMITTED = ("--isolation-level", "read_committed")
 def produce(topic: str, content: bytes, *words: str) -> tuple[int, str]:
     """(exit code, standard error) of a command that is given this input."""
     done = subprocess.run(
-        [*KCLUSTER, "produce", topic, "-c", "live", *words],
+        [*program(), "produce", topic, "-c", "live", *words],
         input=content,
         capture_output=True,
         check=False,
@@ -159,7 +159,7 @@ def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic
         with producer.transaction():
             producer.send(topic, b"committed")
     # The command may begin before the last marker is written.
-    command = [*KCLUSTER, "consume", topic, "-c", "live", "--from", "start", "-n", "1"]
+    command = [*program(), "consume", topic, "-c", "live", "--from", "start", "-n", "1"]
     done = subprocess.run([*command, *READ_COMMITTED], capture_output=True, check=True)
     assert done.stdout == b"committed\n"
     assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"

@@ -188,6 +188,8 @@ def test_who_writes_more_than_its_quota_is_told(limited: LiveCluster, client_id:
     try:
         limit(limited, client_id, producer_byte_rate=RATE)
         writer.wait_until_told()
+        # At its quota, the writer would need 7 s for the records that it still has.
+        limit(limited, client_id, producer_byte_rate=1000 * RATE)
     finally:
         writer.stop()
 

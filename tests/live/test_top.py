@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 import time
 from collections.abc import Awaitable, Callable
+from itertools import groupby
 
 import psutil
 import pytest
@@ -14,6 +16,7 @@ from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.start import make_top
+from tests.commands import program
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import ok
 from tests.tui.picturing import text_of
@@ -38,7 +41,13 @@ class Screen:
         return text_of(self.app)
 
     async def press(self, *keys: str) -> None:
-        await self.pilot.press(*keys)
+        """The pilot waits for an idle process after each key, which takes at least 40 ms. So the
+        characters of a text are sent at once, in their order."""
+        for is_text, same in groupby(keys, lambda key: len(key) == 1):
+            if is_text:
+                await asyncio.gather(*map(self.pilot.press, same))
+            else:
+                await self.pilot.press(*same)
 
     async def until(self, is_true: Callable[[], bool], what: str) -> None:
         deadline = time.monotonic() + SEEN_S
@@ -83,11 +92,8 @@ def seen(cluster: LiveCluster) -> str:
 
 
 def write(topic: str, records: int) -> None:
-    import subprocess
-    import sys
-
     lines = "".join(f"{number}\n" for number in range(records))
-    command = [sys.executable, "-m", "kcluster.cli.main", "produce", topic, "-c", "live"]
+    command = [*program(), "produce", topic, "-c", "live"]
     subprocess.run(command, input=lines, text=True, check=True, capture_output=True, timeout=60)
 
 

@@ -70,7 +70,9 @@ def test_members_share_and_heartbeat_while_their_program_awaits_something_else(w
     group = f"async-{topic}"
 
     async def main() -> None:
-        settings = MembershipSettings(session_ms=6_000)
+        # Apache Kafka allows no session below 6 s.
+        session_s = 6 if way.name == "kafka" else 3
+        settings = MembershipSettings(session_ms=session_s * 1000, heartbeat_ms=500)
         seen: list[Consumed] = []
         async with AsyncProducer(**way.where) as producer:
             for number in range(100):
@@ -93,7 +95,7 @@ def test_members_share_and_heartbeat_while_their_program_awaits_something_else(w
             committed = await one.committed()
             assert committed == {TopicPartition(topic, 0): 50, TopicPartition(topic, 1): 50}
             # Longer than a session, and nobody polls: heartbeats leave all the same.
-            await asyncio.sleep(7)
+            await asyncio.sleep(session_s + 1)
             async with AsyncAdmin(**way.where) as admin:
                 found = await admin.describe_group(group)
             assert (found.state, len(found.members)) == ("Stable", 2)

@@ -7,6 +7,7 @@ fail over with all committed records. `MODEL_EXAMPLES` is the number of examples
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from typing import Any
 
 from hypothesis import settings
@@ -40,6 +41,20 @@ def compacted(records: list[Record]) -> list[Record]:
     return [record for at, record in enumerate(records) if last[record.key] == at]
 
 
+def loaded_facts(records: list[Record]) -> Iterator[Any]:
+    """The facts of the group that a coordinator loads from the log, at each stage of compaction."""
+    half = len(records) // 2
+    for kept in (
+        records,
+        compacted(records),
+        [record for record in compacted(records) if record.value is not None],
+        compacted(records[:half]) + records[half:],
+    ):
+        group = ConsumerStory(log=FakeShardLog(kept)).shard.find_consumer("g")
+        assert group is not None
+        yield group.facts
+
+
 class ConsumerGroupModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
@@ -49,6 +64,9 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         self.lost: set[str] = set()
         """Members that may have been removed without knowing it. Others may have their
         partitions."""
+        self.records: list[Record] = []
+        self.reread: list[Any] = []
+        """The facts of the groups that were loaded from `records`. Most steps write nothing."""
 
     def say(self, event: Any) -> Any:
         self.story >> event
@@ -183,17 +201,10 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         if group is None:
             return
         records = self.story.log.records
-        half = len(records) // 2
-        for kept in (
-            records,
-            compacted(records),
-            [record for record in compacted(records) if record.value is not None],
-            compacted(records[:half]) + records[half:],
-        ):
-            fresh = ConsumerStory(log=FakeShardLog(kept))
-            reread = fresh.shard.find_consumer("g")
-            assert reread is not None
-            assert reread.facts == group.facts
+        if records != self.records or not self.reread:
+            self.records, self.reread = list(records), list(loaded_facts(records))
+        for facts in self.reread:
+            assert facts == group.facts
 
     def teardown(self) -> None:
         """When nothing more happens, the remaining members share all partitions."""
