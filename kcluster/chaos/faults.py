@@ -7,7 +7,9 @@ from typing import Final
 
 import msgspec
 
+from kcluster.core.traces import ClockAdvanced
 from kcluster.model import COORDINATOR
+from kcluster.observe import event_traces as e
 from kcluster.observe.causes import sort_by_time
 from kcluster.observe.process_history import Clock, ProcessHistories
 from kcluster.wire.events import ClusterEvent
@@ -59,23 +61,21 @@ def faults_during(
         histories.apply(event)
         id = event.broker
         name = "coordinator" if id == COORDINATOR else f"broker {id}"
-        match event.event:
-            case "Died":
+        match e.trace_of(event):
+            case e.Died():
                 end("paused", id)
                 begin("down", id, name, f"down: {histories.end(id)}")
-            case "Ready" | "Removed":
+            case e.Ready() | e.Removed():
                 end("down", id)
-            case "Paused":
+            case e.Paused():
                 begin("paused", id, name, "paused")
-            case "Resumed":
+            case e.Resumed():
                 end("paused", id)
-            case "FaultSet":
-                fields = event.fields
-                subject = f"{fields.get('kind')} {fields.get('target')}"
-                begin("fault", int(str(fields.get("fault"))), subject, str(fields.get("effect")))
-            case "FaultHealed" | "FaultEnded":
-                end("fault", int(str(event.fields.get("fault"))))
-            case "ClockAdvanced":
+            case e.FaultSet(number, kind, target, effect):
+                begin("fault", number, f"{kind} {target}", effect)
+            case e.FaultHealed(number) | e.FaultEnded(number):
+                end("fault", number)
+            case ClockAdvanced():
                 begin("clock", event.seq, "clock", event.text)
                 end("clock", event.seq)
     found += open_.values()

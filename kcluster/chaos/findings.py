@@ -23,9 +23,10 @@ import msgspec
 
 from kcluster.chaos.faults import Fault
 from kcluster.chaos.verdict import Run, Verdict
-from kcluster.core.traces import WarningKind
+from kcluster.core.traces import Elected, Warned, WarningKind
 from kcluster.model import COORDINATOR, TopicPartition, counted
 from kcluster.observe.causes import History, explain_all
+from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import holds_up, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
@@ -113,11 +114,13 @@ def find(
     partitions = {partition for _, partition, _ in verdict.runs if partition >= 0}
     tps = [TopicPartition(topic, partition) for partition in partitions]
     histories = explain_all(events, tps, clock) if tps else {}
-    notes = [event for event in events if event.event in ("Restored", "Warned")]
+    restores = [event for event in events if event.event == "Restored"]
+    damages = [event for event in events if event.type == "warning" and _is_damage(event)]
     found = []
     for (name, partition, brokers), runs in verdict.runs.items():
         tp = TopicPartition(topic, partition)
-        causes = _Causes(tp, producer, notes, histories.get(tp), begun_ms, faults)
+        own = [each for each in damages if each.text.startswith((f"{tp} ", f"{tp}:"))]
+        causes = _Causes(producer, restores, own, histories.get(tp), begun_ms, faults)
         for run, cause in _joined((run, causes.of(name, brokers, run)) for run in runs):
             if run.first_offset >= 0:  # some anomalies are found twice at the same offset
                 run.records = min(run.records, run.last_offset - run.first_offset + 1)
@@ -139,11 +142,13 @@ def without_promise(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -
     return frozenset(
         event.partition
         for event in events
-        if event.event == "Elected"
-        and event.topic == topic
-        and event.at_ms >= begun_ms
-        and event.fields.get("source") in UNSAFE_SOURCES
+        if event.type == "election" and event.topic == topic and event.at_ms >= begun_ms
+        if isinstance(trace := trace_of(event), Elected) and trace.source in UNSAFE_SOURCES
     )
+
+
+def _is_damage(event: ClusterEvent) -> bool:
+    return isinstance(trace := trace_of(event), Warned) and trace.kind in DAMAGES
 
 
 class _Cause(NamedTuple):
@@ -178,14 +183,14 @@ class _Causes:
 
     def __init__(
         self,
-        tp: TopicPartition,
         producer: Producer,
-        notes: Sequence[ClusterEvent],
+        restores: Sequence[ClusterEvent],
+        damages: Sequence[ClusterEvent],
         history: History | None,
         begun_ms: int,
         faults: Sequence[Fault],
     ) -> None:
-        """`notes` has the warnings, and the restores of snapshots."""
+        """`restores` has the restores of snapshots, and `damages` the warnings about its logs."""
         self._producer = producer
         self._begun_ms = begun_ms
         self._faults = faults
@@ -194,12 +199,8 @@ class _Causes:
             for each in (history.leaderships if history is not None else ())
             if each.at_ms >= begun_ms and each.leader_epoch > 0
         ]
-        self._restores = [each for each in notes if each.event == "Restored"]
-        self._damages = [
-            each
-            for each in notes
-            if each.fields.get("kind") in DAMAGES and each.text.startswith((f"{tp} ", f"{tp}:"))
-        ]
+        self._restores = restores
+        self._damages = damages
 
     def of(self, name: str, brokers: Sequence[int], run: Run) -> _Cause:
         if name == "lost-write":

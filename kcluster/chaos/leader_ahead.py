@@ -17,8 +17,10 @@ import msgspec
 
 from kcluster.cluster.roles import leader_of, partition_named, state_of
 from kcluster.config import Settings
+from kcluster.core.traces import BecameLeader, IsrExpanded, Truncated
 from kcluster.errors import UsageError
 from kcluster.model import TopicPartition, counted
+from kcluster.observe.event_traces import trace_of
 from kcluster.observe.snapshot import read_image
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
@@ -131,28 +133,16 @@ def _about(
 
 def _is_step(happened: KilledAhead, event: ClusterEvent, epoch_before: int) -> bool:
     """Add what this event says. Returns whether it is a step."""
-    fields = event.fields
-    match event.event:
-        case "BecameLeader" if happened.leader < 0 and _int(fields["leader_epoch"]) > epoch_before:
-            happened.leader = event.process
-            happened.log_end_offset = _int(fields["log_end_offset"])
-        case "Truncated" if event.process == happened.killed:
-            happened.lost = _int(fields["from_offset"]) - _int(fields["to_offset"])
-        case "IsrExpanded" if happened.leader >= 0 and happened.killed in _ids(fields["isr"]):
+    match trace := trace_of(event):
+        case BecameLeader() if happened.leader < 0 and trace.leader_epoch > epoch_before:
+            happened.leader, happened.log_end_offset = event.process, trace.log_end_offset
+        case Truncated() if event.process == happened.killed:
+            happened.lost = trace.from_offset - trace.to_offset
+        case IsrExpanded() if happened.leader >= 0 and happened.killed in trace.isr:
             happened.lost = 0
         case _:
             return False
     return True
-
-
-def _int(value: object) -> int:
-    assert isinstance(value, int)
-    return value
-
-
-def _ids(value: object) -> list[int]:
-    assert isinstance(value, list)
-    return value
 
 
 def _and(ids: Sequence[int]) -> str:

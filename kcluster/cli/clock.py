@@ -81,6 +81,9 @@ def advance(
 
 def _happened(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
     """(topic, group or transaction, its name, what happened to it) for what time has caused."""
+    from kcluster.core import traces as t
+    from kcluster.observe.event_traces import trace_of
+
     segments: Counter[str] = Counter()
     sizes: Counter[str] = Counter()
     compacted: dict[str, set[int]] = {}
@@ -88,24 +91,19 @@ def _happened(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
     for event in events:
         if event.topic in INTERNAL_TOPICS:
             continue
-        fields = event.fields
-        match event.event:
-            case "SegmentDeleted" if str(fields["cause"]).startswith("retention"):
+        match trace_of(event):
+            case t.SegmentDeleted(topic, _, _, size, cause) if cause.startswith("retention"):
                 # The other replicas give another cause.
-                segments[event.topic] += 1
-                sizes[event.topic] += int(str(fields["size_bytes"]))
-            case "LogCompacted":
-                compacted.setdefault(event.topic, set()).add(event.partition)
-            case "OffsetsExpired":
-                text = f"{counted(int(str(fields['count'])), 'offset')} expired"
-                others.append(("group", str(fields["group"]), text))
-            case "GroupDeleted":
-                others.append(("group", str(fields["group"]), "deleted, because it is empty"))
-            case "TransactionTimedOut":
-                text = f"aborted, open for over {time_text(int(str(fields['timeout_ms'])))}"
-                others.append(("transaction", str(fields["transactional_id"]), text))
-            case _:
-                pass
+                segments[topic] += 1
+                sizes[topic] += size
+            case t.LogCompacted(topic, partition):
+                compacted.setdefault(topic, set()).add(partition)
+            case t.OffsetsExpired(group, count):
+                others.append(("group", group, f"{counted(count, 'offset')} expired"))
+            case t.GroupDeleted(group):
+                others.append(("group", group, "deleted, because it is empty"))
+            case t.TransactionTimedOut(id, open_ms):
+                others.append(("transaction", id, f"aborted, open for over {time_text(open_ms)}"))
     deleted = [
         ("topic", topic, f"{counted(count, 'segment')} deleted, {output.size(sizes[topic])}")
         for topic, count in sorted(segments.items())

@@ -14,6 +14,7 @@ from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, par
 from kcluster.errors import EXIT_UNKNOWN, KclusterError, UsageError
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.observe.local_time import clock
+from kcluster.wire.events import isr_text
 
 if TYPE_CHECKING:
     from kcluster.observe.causes import Change, History
@@ -130,12 +131,11 @@ def _print(history: History, since_ms: int, output_format: WhyFormat) -> None:
 def _state(change: Change) -> str:
     if change.kind == "deleted":
         return "deleted"
-    isr = "{" + ",".join(map(str, sorted(change.isr))) + "}" if change.isr else ""
     parts = ["no leader" if change.leader == NO_LEADER else f"leader is broker {change.leader}"]
     if change.leader_epoch >= 0:
         parts.append(f"epoch {change.leader_epoch}")
     elif change.leader == NO_LEADER:
         parts = ["the stored events do not name its leader"]
-    if isr:
-        parts.append(f"ISR {isr}")
+    if change.isr:
+        parts.append(f"ISR {isr_text(change.isr)}")
     return ", ".join(parts)

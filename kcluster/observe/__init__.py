@@ -9,6 +9,7 @@ held_back        transactions for whose end consumers wait; `held_back_texts` sa
 metrics          a snapshot as Prometheus metrics
 failover         kill brokers, and follow what that causes
 local_time       the times of events, for users
+event_traces     events as structs with typed fields
 timeline         the steps of a failover, from events
 outages          what each fault did, from events; `outage_texts` says it in a sentence
 causes           why a partition is as it is, from the journal of events

@@ -9,19 +9,32 @@ whose cause no event contains (UNKNOWN).
 
 from __future__ import annotations
 
-import heapq
 import itertools
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 
 import msgspec
 
+from kcluster.core import traces as t
 from kcluster.core.traces import Cause
 from kcluster.model import NO_LEADER, TopicPartition, counted
+from kcluster.observe.event_traces import read_as, trace_of
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, Leaderships
-from kcluster.observe.process_history import UNKNOWN, Clock, ProcessHistories, is_one_decision, ms
-from kcluster.wire.events import ClusterEvent, first_after_loss
+from kcluster.observe.process_history import (
+    UNKNOWN,
+    Clock,
+    Decision,
+    ProcessHistories,
+    decision,
+    ms,
+)
+from kcluster.wire.events import (
+    ClusterEvent,
+    first_after_loss,
+    isr_text,
+    leader_text,
+    replicas_text,
+)
 
 FENCINGS = (Cause.PROCESS_ENDED, Cause.SESSION_EXPIRED, Cause.BROKER_RESTARTED)
 """Causes of changes that follow from the fencing of a broker."""
@@ -97,31 +110,30 @@ def explain_all(
     events: Iterable[ClusterEvent], tps: Iterable[TopicPartition], clock: Clock
 ) -> dict[TopicPartition, History]:
     """The histories of several partitions, without those that no event is about."""
-    journal = list(events)
-    ordered = sort_by_time(journal)
-    gaps = [
-        (earlier, later)
-        for earlier, later in itertools.pairwise(journal)
-        if later.seq > earlier.seq + 1
-    ]
-    wanted = set(tps)
-    own: dict[TopicPartition, list[tuple[int, ClusterEvent]]] = {tp: [] for tp in wanted}
-    shared: dict[str, list[tuple[int, ClusterEvent]]] = {tp.topic: [] for tp in wanted}
-    for place, event in enumerate(ordered):
+    journal, processes = list(events), ProcessHistories(clock)
+    partitions = {tp: _PartitionHistory(tp, processes) for tp in sorted(tps)}
+    topics = {tp.topic for tp in partitions}
+
+    def concerned(event: ClusterEvent) -> list[_PartitionHistory]:
+        if event.partition < 0:
+            return [each for tp, each in partitions.items() if tp.topic == event.topic]
         tp = TopicPartition(event.topic, event.partition)
-        if tp in wanted:
-            own[tp].append((place, event))
-        elif not event.topic:
-            for several in shared.values():
-                several.append((place, event))
-        elif event.partition < 0 and event.topic in shared:
-            shared[event.topic].append((place, event))
-    found = {}
-    for tp in sorted(wanted):
-        merged = heapq.merge(own[tp], shared[tp.topic], key=itemgetter(0))
-        partition = _PartitionHistory(tp, clock, own[tp])
-        for _, event in merged:
+        return [partitions[tp]] if tp in partitions else []
+
+    ordered = [each for each in sort_by_time(journal) if not each.topic or each.topic in topics]
+    for event in ordered:
+        if event.type == "election":
+            for partition in concerned(event):
+                partition.foresee(event)
+    for event in ordered:
+        if not event.topic:
+            processes.apply(event)
+            continue
+        for partition in concerned(event):
             partition.apply(event)
+    gaps = [pair for pair in itertools.pairwise(journal) if pair[1].seq > pair[0].seq + 1]
+    found = {}
+    for tp, partition in partitions.items():
         if partition.is_known:
             empty = empty_history(journal, tp, clock)
             found[tp] = msgspec.structs.replace(
@@ -167,34 +179,29 @@ def _with_gaps(
 class _PartitionHistory:
     """Builds the changes of one partition, event by event."""
 
-    def __init__(
-        self, tp: TopicPartition, clock: Clock, own: Sequence[tuple[int, ClusterEvent]]
-    ) -> None:
-        """`own` has the events about the partition."""
+    def __init__(self, tp: TopicPartition, processes: ProcessHistories) -> None:
+        """The caller applies the events about processes to `processes`, in turn with the others."""
         self.is_known = False
         self.is_whole = False
         self.changes: list[Change] = []
         self._tp = tp
-        self._processes = ProcessHistories(clock)
-        self._elections: dict[tuple[int, int, int], ClusterEvent] = {
-            _decision(event): event for _, event in own if event.event == "Elected"
-        }
-        self._unfenced: dict[tuple[int, int, int], list[int]] = defaultdict(list)
-        self._fenced: dict[tuple[int, int, int], list[int]] = defaultdict(list)
+        self._processes = processes
+        self._elections: dict[Decision, t.Elected] = {}
         self.leaderships = Leaderships()
         self._begin_anew()
 
     def _begin_anew(self) -> None:
         self.leaderships.begin_anew()
-        self._leader: int | None = None
-        self._epoch: int | None = None
+        self._leader = NO_LEADER
+        self._epoch = -1
+        """-1 until an event names the leader."""
         self._isr: list[int] | None = None
         self._high_watermark = -1
         self._elected: ClusterEvent | None = None
-        self._moving: ClusterEvent | None = None
-        """The last event of a reassignment."""
+        self._moved = UNKNOWN
+        """Why the last event of a reassignment has removed replicas."""
         self._added: dict[int, ClusterEvent] = {}
-        self._behind: dict[int, ClusterEvent] = {}
+        self._behind: dict[int, t.FellBehind] = {}
         self._offline: dict[int, ClusterEvent] = {}
         self._left: dict[int, ClusterEvent] = {}
         self._joined: dict[int, ClusterEvent] = {}
@@ -202,86 +209,69 @@ class _PartitionHistory:
         self._lost: dict[int, int] = {}
         """{first offset: end} of records that are known to be lost."""
 
+    def foresee(self, event: ClusterEvent) -> None:
+        """Take an election before all other events, because it explains a change of the ISR that
+        the controller traces before it."""
+        if isinstance(trace := trace_of(event), t.Elected):
+            self._elections[decision(event)] = trace
+
     def apply(self, event: ClusterEvent) -> None:
-        if event.topic != self._tp.topic:
-            self._processes.apply(event)
-            if event.event == "BrokerUnfenced":
-                self._unfenced[_decision(event)].append(event.broker)
-            elif event.event == "BrokerFenced":
-                self._fenced[_decision(event)].append(event.broker)
-        elif event.event == "TopicCreated":
-            self._created(event)
-        elif event.event == "TopicDeleted":
-            if self.is_known:
+        """Take the next event about the partition, or about its whole topic."""
+        self.is_known |= event.partition >= 0
+        match trace := trace_of(event):
+            case t.TopicCreated(_, partitions, factor) if partitions > self._tp.partition:
+                self.is_known = True
+                self.is_whole |= not self.changes
+                self._begin_anew()
+                count = counted(partitions, "partition")
+                self._add(event, "created", f"created: {count}, replication factor {factor}")
+            case t.TopicDeleted() if self.is_known:
                 self._add(event, "deleted", "deleted")
                 self._begin_anew()
-        elif event.partition == self._tp.partition:
-            self.is_known = True
-            self._changed(event)
-
-    def _add(self, event: ClusterEvent, kind: str, text: str, causes: Sequence[str] = ()) -> None:
-        self.changes.append(
-            Change(
-                event.seq,
-                event.at_ms,
-                kind,
-                text,
-                list(causes),
-                NO_LEADER if self._leader is None else self._leader,
-                -1 if self._epoch is None else self._epoch,
-                self._isr or [],
-                self._high_watermark,
-            )
-        )
-
-    def _created(self, event: ClusterEvent) -> None:
-        partitions, replicas = event.fields["partitions"], event.fields["replication_factor"]
-        if int(str(partitions)) <= self._tp.partition:
-            return
-        self.is_known = True
-        self._begin_anew()
-        if not self.changes:
-            self.is_whole = True
-        count = counted(int(str(partitions)), "partition")
-        self._add(event, "created", f"created: {count}, replication factor {replicas}")
-
-    def _changed(self, event: ClusterEvent) -> None:
-        fields = event.fields
-        match event.event:
-            case "Elected":
-                self._new_leader(event)
-            case "IsrShrunk" | "IsrExpanded":
-                self._new_isr(event)
-            case "FellBehind":
-                self._behind[event.broker] = event
-            case "BecameLeader":
-                self._leads(event)
-            case "BecameFollower":
-                self._follows[event.process] = int(str(fields["leader"]))
-            case "FirstCommitted":
-                self._high_watermark = int(str(fields["high_watermark"]))
+            case t.Elected():
+                self._new_leader(event, trace)
+            case t.IsrShrunk(_, _, before, isr, cause):
+                self._new_isr(event, before, isr, cause)
+            case t.IsrExpanded(_, _, before, isr):
+                self._new_isr(event, before, isr)
+            case t.FellBehind():
+                self._behind[event.broker] = trace
+            case t.BecameLeader():
+                self._leads(event, trace)
+            case t.BecameFollower():
+                self._follows[event.process] = trace.leader
+            case t.FirstCommitted():
+                self._high_watermark = trace.high_watermark
                 after = f" {ms(self._elected, event)} after the election" if self._elected else ""
-                text = f"first records of epoch {fields['leader_epoch']} committed{after}"
+                text = f"first records of epoch {trace.leader_epoch} committed{after}"
                 self._add(event, "committed", f"{text}, high watermark {self._high_watermark}")
-            case "Truncated":
-                self._truncated(event)
-            case "ReassignmentStarted" | "ReassignmentCompleted" | "ReassignmentCancelled":
-                self._reassigned(event)
-            case "LogOffline":
+            case t.Truncated():
+                self._truncated(event, trace.to_offset, trace.from_offset)
+            case t.ReassignmentStarted():
+                self._added |= dict.fromkeys(trace.adding, event)
+                self._moved = f"reassigned to replicas {replicas_text(trace.target)}"
+                text = f"replicas {replicas_text(trace.before)} → {replicas_text(trace.target)}"
+                self._add(event, "reassign", f"reassignment started: {text}")
+            case t.ReassignmentCompleted():
+                self._moved = f"reassigned to replicas {replicas_text(trace.replicas)}"
+                self._reassigned(event, trace, "complete")
+            case t.ReassignmentCancelled():
+                self._moved = "the reassignment that had added it was cancelled"
+                self._reassigned(event, trace, "cancelled")
+            case t.LogOffline():
                 self._offline[event.process] = event
                 text = f"the log of broker {event.process} went offline"
-                self._add(event, "offline", text, [str(fields["cause"])])
+                self._add(event, "offline", text, [trace.cause])
 
-    def _truncated(self, event: ClusterEvent) -> None:
-        end, begin = (int(str(event.fields[name])) for name in ("from_offset", "to_offset"))
+    def _add(self, event: ClusterEvent, kind: str, text: str, causes: Sequence[str] = ()) -> None:
+        state = self._leader, self._epoch, self._isr or [], self._high_watermark
+        self.changes.append(Change(event.seq, event.at_ms, kind, text, list(causes), *state))
+
+    def _truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
         leader = self._follows.get(event.process, NO_LEADER)
         name = f"leader {leader}" if leader != NO_LEADER else "its leader"
-        self._add(
-            event,
-            "truncated",
-            f"broker {event.process} truncated its log from {end} to {begin}",
-            [f"from there on it differed from the log of {name}"],
-        )
+        text = f"broker {event.process} truncated its log from {end} to {begin}"
+        self._add(event, "truncated", text, [f"from there on it differed from the log of {name}"])
         # Other replicas may have had the same records.
         first = self._lost.get(begin, begin)
         if end > first:
@@ -308,65 +298,53 @@ class _PartitionHistory:
             )
         self._add(event, "lost", f"{records}, {offsets}", [why])
 
-    def _reassigned(self, event: ClusterEvent) -> None:
-        fields = event.fields
-        self._moving = event
-        if event.event == "ReassignmentStarted":
-            self._added |= dict.fromkeys(_ids(fields["adding"]), event)
-            text = f"reassignment started: replicas {_list(fields['before'])}"
-            self._add(event, "reassign", f"{text} → {_list(fields['target'])}")
-            return
-        if fields["leader"] == self._leader and self._epoch is not None:
+    def _reassigned(
+        self, event: ClusterEvent, end: t.ReassignmentCompleted | t.ReassignmentCancelled, how: str
+    ) -> None:
+        if end.leader == self._leader and self._epoch >= 0:
             # When replicas are removed, the leader stays but gets a new epoch.
-            self._epoch = int(str(fields["leader_epoch"]))
-        is_done = event.event == "ReassignmentCompleted"
-        text = f"reassignment {'complete' if is_done else 'cancelled'}"
-        self._add(event, "reassign", f"{text}: replicas {_list(fields['replicas'])}")
+            self._epoch = end.leader_epoch
+        self._add(event, "reassign", f"reassignment {how}: replicas {replicas_text(end.replicas)}")
 
     # --- leaders --------------------------------------------------------------------------
 
-    def _leads(self, event: ClusterEvent) -> None:
-        epoch = int(str(event.fields["leader_epoch"]))
-        if self._epoch is None:
+    def _leads(self, event: ClusterEvent, trace: t.BecameLeader) -> None:
+        epoch = trace.leader_epoch
+        if self._epoch < 0:
             self._leader, self._epoch = event.process, epoch
-            if not self.changes and epoch == 0:
-                self.is_whole = True
+            self.is_whole |= not self.changes and epoch == 0
         elif epoch > self._epoch:
             self._skip_to(event, event.process, epoch)
-        self._high_watermark = int(str(event.fields.get("high_watermark", -1)))
+        self._high_watermark = trace.high_watermark
         text = f"broker {event.process} became leader in epoch {epoch}"
-        if self._elected is not None and self._elected.fields["leader_epoch"] == epoch:
+        if self._elected is not None and read_as(self._elected, t.Elected).leader_epoch == epoch:
             text += f", {ms(self._elected, event)} after its election"
-        text += f"; log end offset {event.fields['log_end_offset']}"
+        text += f"; log end offset {trace.log_end_offset}"
         if self._high_watermark >= 0:
             text += f", high watermark {self._high_watermark}"
         self._add(event, "leads", text)
-        self.leaderships.began(event, epoch)
+        self.leaderships.began(event, trace)
 
     def _skip_to(self, event: ClusterEvent, leader: int, epoch: int) -> None:
         """Adds a change of the leader whose election is not in the journal."""
-        text = f"leader {_id(self._leader)} → {_id(leader)}, epoch {self._epoch} → {epoch}"
+        text = _election_text(self._leader, leader, self._epoch, epoch)
         self._leader, self._epoch, self._elected = leader, epoch, None
         self._add(event, "leader", text, [UNKNOWN])
         self.leaderships.elected(epoch, "", [UNKNOWN])
 
-    def _new_leader(self, event: ClusterEvent) -> None:
-        fields = event.fields
-        before, leader = int(str(fields["before"])), int(str(fields["leader"]))
-        epoch = int(str(fields["leader_epoch"]))
-        if self._epoch is not None and (self._epoch, self._leader) != (epoch - 1, before):
+    def _new_leader(self, event: ClusterEvent, trace: t.Elected) -> None:
+        before, leader, epoch = trace.before, trace.leader, trace.leader_epoch
+        if self._epoch >= 0 and (self._epoch, self._leader) != (epoch - 1, before):
             self._skip_to(event, before, epoch - 1)
         self._leader, self._epoch, self._elected = leader, epoch, event
-        source = str(fields["source"])
-        text = f"leader {_id(before)} → {_id(leader)}, epoch {epoch - 1} → {epoch}"
-        if how := SOURCES.get(source):
+        text = _election_text(before, leader, epoch - 1, epoch)
+        if how := SOURCES.get(trace.source):
             text += f", {how}"
-        causes = self._why_elected(event, before, leader)
+        causes = self._why_elected(event, before, leader, trace.cause)
         self._add(event, "leader", text, causes)
-        self.leaderships.elected(epoch, source, causes)
+        self.leaderships.elected(epoch, trace.source, causes)
 
-    def _why_elected(self, event: ClusterEvent, before: int, leader: int) -> list[str]:
-        cause = event.fields.get("cause")
+    def _why_elected(self, event: ClusterEvent, before: int, leader: int, cause: str) -> list[str]:
         processes = self._processes
         match cause:
             case Cause.REBALANCED:
@@ -375,59 +353,45 @@ class _PartitionHistory:
                 return [f"moved back automatically{after}"]
             case Cause.REQUESTED:
                 return ["requested by elect-leaders"]
-            case Cause.REASSIGNED:
-                return self._why_moved(before)
             case Cause.CONFIG_CHANGED:
                 return ["a config of the topic or the cluster was changed"]
             case Cause.CANDIDATE_RETURNED:
-                if leader in self._unfenced[_decision(event)]:
-                    first = f"there was no leader until broker {leader} was unfenced"
-                    return [first, *self._since_registration(leader)]
-                return ["there was no leader until a broker could lead again"]
-            case Cause.NOT_BACK_IN_TIME:
-                if before == NO_LEADER:
-                    return processes.start("waited for its brokers before it elected leaders")
-                return processes.absence(before)
-        if before == NO_LEADER:
-            gone = self._fenced[_decision(event)]
-            if cause in FENCINGS and gone:
-                chain = processes.fencing(gone[0], event)
-                return ["there was no leader, and no other replica to wait for", *chain]
-            return [UNKNOWN]
-        return self._why_removed(event, before)
-
-    def _since_registration(self, id: int) -> list[str]:
-        history = self._processes[id]
-        if history.registered is None or history.unfenced is None:
-            return []
-        return [f"{ms(history.registered, history.unfenced)} after it registered"]
+                return processes.unfencing(leader, event)
+        if before != NO_LEADER or cause == Cause.REASSIGNED:
+            return self._why_removed(event, before, cause)
+        if cause == Cause.NOT_BACK_IN_TIME:
+            return processes.start("waited for its brokers before it elected leaders")
+        gone = processes.first_fenced.get(decision(event))
+        if cause in FENCINGS and gone is not None:
+            chain = processes.fencing(gone, event)
+            return ["there was no leader, and no other replica to wait for", *chain]
+        return [UNKNOWN]
 
     # --- the ISR --------------------------------------------------------------------------
 
-    def _new_isr(self, event: ClusterEvent) -> None:
-        before, isr = _ids(event.fields["before"]), _ids(event.fields["isr"])
+    def _new_isr(
+        self, event: ClusterEvent, before: list[int], isr: list[int], cause: str = ""
+    ) -> None:
         if self._isr is not None and sorted(self._isr) != sorted(before):
-            text = f"ISR {_set(self._isr)} → {_set(before)}"
+            text = f"ISR {isr_text(self._isr)} → {isr_text(before)}"
             self._isr = before
             self._add(event, "isr", text, [UNKNOWN])
         self._isr = isr
         gone = [id for id in before if id not in isr]
         come = [id for id in isr if id not in before]
-        causes = [self._why_removed(event, id) for id in gone]
+        causes = [self._why_removed(event, id, cause) for id in gone]
         causes += [self._why_added(event, id) for id in come]
-        for id in gone:
-            self._left[id] = event
-        for id in come:
-            self._joined[id] = event
+        self._left |= dict.fromkeys(gone, event)
+        self._joined |= dict.fromkeys(come, event)
         # When several replicas change at once, their chains become one text.
         chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(one) for one in causes)]
-        self._add(event, "isr", f"ISR {_set(before)} → {_set(isr)}", chain)
+        self._add(event, "isr", f"ISR {isr_text(before)} → {isr_text(isr)}", chain)
 
-    def _why_removed(self, event: ClusterEvent, id: int) -> list[str]:
+    def _why_removed(self, event: ClusterEvent, id: int, cause: str) -> list[str]:
         """Why the broker lost its leadership or its place in the ISR."""
         processes = self._processes
-        match event.fields.get("cause"):
-            case cause if cause in FENCINGS:
+        match cause:
+            case _ if cause in FENCINGS:
                 return processes.fencing(id, event)
             case Cause.SHUTTING_DOWN:
                 return processes.shutdown(id, event)
@@ -436,75 +400,41 @@ class _PartitionHistory:
             case Cause.RECORDS_LOST:
                 return processes.loss(id)
             case Cause.REASSIGNED:
-                return self._why_moved(id)
+                return [f"broker {id} no longer has a replica", self._moved]
             case Cause.NOT_BACK_IN_TIME:
                 return processes.absence(id)
             case Cause.LOG_FAILED:
                 first, offline = f"the log of broker {id} failed", self._offline.get(id)
                 if offline is None:
                     return [first, UNKNOWN]
-                return [first, str(offline.fields["cause"]), *processes.disk_fault(id, offline)]
+                why = read_as(offline, t.LogOffline).cause
+                return [first, why, *processes.disk_fault(id, offline)]
         return [UNKNOWN]
 
-    def _why_moved(self, id: int) -> list[str]:
-        """Why the broker no longer has a replica of the partition."""
-        first = f"broker {id} no longer has a replica"
-        if self._moving is None:
-            return [first, UNKNOWN]
-        if self._moving.event == "ReassignmentCancelled":
-            return [first, "the reassignment that had added it was cancelled"]
-        return [first, f"reassigned to replicas {_list(self._moving.fields['replicas'])}"]
-
     def _lag(self, event: ClusterEvent, id: int) -> list[str]:
-        behind = self._behind.pop(id, None)
-        found = [f"broker {id} fell behind"]
+        first, behind = f"broker {id} fell behind", self._behind.pop(id, None)
         if behind is None:
-            return [*found, "the journal does not say how far"]
-        fields = behind.fields
-        behind_ms = int(str(fields["behind_ms"]))
-        held = int(str(fields["log_end_offset"]))
-        leader_end = fields["leader_log_end_offset"]
+            return [first, "the journal does not say how far"]
+        held, leader_end = behind.log_end_offset, behind.leader_log_end_offset
         if held >= 0:
             text = f"it was at offset {held} of {leader_end}"
         else:
             text = f"it had reported no position, with the leader at offset {leader_end}"
-        found.append(
-            f"{text} and had not caught up for {behind_ms:,} ms" if behind_ms >= 0 else text
-        )
-        leader = NO_LEADER if self._leader is None else self._leader
-        return found + self._processes.silence(id, leader, event, max(behind_ms, 0))
+        if behind.behind_ms >= 0:
+            text += f" and had not caught up for {behind.behind_ms:,} ms"
+        silence = self._processes.silence(id, self._leader, event, max(behind.behind_ms, 0))
+        return [first, text, *silence]
 
     def _why_added(self, event: ClusterEvent, id: int) -> list[str]:
         """Why the broker was added to the ISR."""
-        elected = self._elections.get(_decision(event))
-        if elected is not None and is_one_decision(elected, event):
-            source = str(elected.fields["source"])
-            if elected.fields["leader"] == id and source in ("elr", "unclean", "lossy"):
-                return [f"broker {id} was {SOURCES[source]}"]
+        elected = self._elections.get(decision(event))
+        if elected and elected.leader == id and elected.source in ("elr", *UNSAFE_SOURCES):
+            return [f"broker {id} was {SOURCES[elected.source]}"]
         added, left = self._added.get(id), self._left.get(id)
         if added is not None and (left is None or left.seq < added.seq):
             return [f"broker {id} caught up, {ms(added, event)} after a reassignment had added it"]
         return self._processes.catching_up(id, left, event)
 
 
-def _decision(event: ClusterEvent) -> tuple[int, int, int]:
-    """A key that all events of one turn of a process share."""
-    return event.process, event.incarnation, event.monotonic_ns
-
-
-def _ids(value: str | int | bool | list[int]) -> list[int]:
-    assert isinstance(value, list)
-    return value
-
-
-def _id(broker: int | None) -> str:
-    return "none" if broker in (None, NO_LEADER) else str(broker)
-
-
-def _list(value: str | int | bool | list[int]) -> str:
-    """Replicas in the order of the assignment, the preferred leader first."""
-    return ",".join(map(str, _ids(value)))
-
-
-def _set(ids: Sequence[int]) -> str:
-    return "{" + ",".join(str(id) for id in sorted(ids)) + "}"
+def _election_text(before: int, leader: int, epoch_before: int, epoch: int) -> str:
+    return f"leader {leader_text(before)} → {leader_text(leader)}, epoch {epoch_before} → {epoch}"

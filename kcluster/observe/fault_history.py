@@ -8,7 +8,8 @@ import msgspec
 
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR
-from kcluster.wire.events import FAULT_EVENTS, ClusterEvent
+from kcluster.observe.event_traces import Action, Died, FaultEnded, FaultHealed, FaultSet, Started
+from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import DiskFault, LinkFault, parse_disks, parse_link
 
 
@@ -16,7 +17,8 @@ class Span(msgspec.Struct):
     """The time in which a fault was active. Of its effects, only the events have a text."""
 
     fault: LinkFault | DiskFault
-    begun: ClusterEvent
+    trace: FaultSet
+    begun_ms: int
     ended: ClusterEvent | None = None
 
 
@@ -24,40 +26,36 @@ class FaultHistory:
     def __init__(self, clock: Callable[[int], str]) -> None:
         """`clock` formats a wall clock time in ms."""
         self._clock = clock
-        self._active: dict[str, Span] = {}
+        self._active: dict[int, Span] = {}
         """By the number of the fault."""
         self._spans: list[Span] = []
         """All of them, the newest last."""
         self._coordinator_runs = False
 
-    def apply(self, event: ClusterEvent) -> None:
-        if event.event in FAULT_EVENTS:
-            number = str(event.fields["fault"])
-            if event.event != "FaultSet":
-                if span := self._active.pop(number, None):
-                    span.ended = event
-            elif fault := fault_of(event):
-                span = self._active[number] = Span(fault, event)
+    def apply(self, event: ClusterEvent, action: Action) -> None:
+        match action:
+            case FaultSet(number, kind, target) if fault := parse_fault(kind, target):
+                span = self._active[number] = Span(fault, action, event.at_ms)
                 self._spans.append(span)
-        elif event.broker == COORDINATOR and event.event in ("Started", "Died"):
-            if event.event == "Started" and self._coordinator_runs:
-                # Nobody has seen its end: the supervisor was killed, and all faults ended with it.
-                for span in self._active.values():
-                    span.ended = event
-                self._active.clear()
-            self._coordinator_runs = event.event == "Started"
+            case FaultHealed(number) | FaultEnded(number) if number in self._active:
+                self._active.pop(number).ended = event
+            case Started() if event.broker == COORDINATOR:
+                # If nobody has seen its end, the supervisor was killed, and with it all faults.
+                while self._coordinator_runs and self._active:
+                    self._active.popitem()[1].ended = event
+                self._coordinator_runs = True
+            case Died() if event.broker == COORDINATOR:
+                self._coordinator_runs = False
 
     def between(self, one: int, other: int, until: ClusterEvent, within_ms: int) -> str:
         """Describes all faults that may have kept `one` from answering `other` in the `within_ms`
         before `until`. Empty when there was none."""
-        found = []
-        for span in self._spans:
-            fault, ended = span.fault, span.ended
-            if ended is not None and until.at_ms - ended.at_ms > within_ms:
-                continue
-            if holds_up(fault, str(span.begun.fields["effect"]), one, other):
-                found.append(self._describe(span))
-        return "; ".join(found)
+        return "; ".join(
+            self._describe(span)
+            for span in self._spans
+            if (span.ended is None or until.at_ms - span.ended.at_ms <= within_ms)
+            and holds_up(span.fault, span.trace.effect, one, other)
+        )
 
     def of_disk(self, id: int, at: ClusterEvent) -> str:
         """Describes the last fault that the disk of a process had at the event `at`. Empty when
@@ -69,8 +67,7 @@ class FaultHistory:
         return ""
 
     def _describe(self, span: Span) -> str:
-        fields, begin = span.begun.fields, self._clock(span.begun.at_ms)
-        text = f"{fields['kind']} {fields['target']} {fields['effect']} (fault {fields['fault']})"
+        text, begin = f"{span.trace.text} (fault {span.trace.fault})", self._clock(span.begun_ms)
         if span.ended is None:
             return f"{text} since {begin}"
         return f"{text} from {begin} to {self._clock(span.ended.at_ms)}"
@@ -83,11 +80,6 @@ def holds_up(fault: LinkFault | DiskFault, effect: str, one: int, other: int) ->
     if isinstance(fault, DiskFault):
         return fault.is_for(one) and "delays" in effect
     return fault.affects(one, other) or fault.affects(other, one)
-
-
-def fault_of(event: ClusterEvent) -> LinkFault | DiskFault | None:
-    """The fault that began with this event, if it can be a cause of other events."""
-    return parse_fault(str(event.fields["kind"]), str(event.fields["target"]))
 
 
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.core.traces import BecameLeader
 from kcluster.wire.events import ClusterEvent
 
 UNSAFE_SOURCES: Final = ("unclean", "lossy")
@@ -49,23 +50,23 @@ class Leaderships:
     def elected(self, leader_epoch: int, source: str, causes: Sequence[str]) -> None:
         self._elections[leader_epoch] = source, causes
 
-    def began(self, event: ClusterEvent, leader_epoch: int) -> None:
-        """The process that reports the event leads in this epoch."""
-        if leader_epoch <= self._epoch:
+    def began(self, event: ClusterEvent, trace: BecameLeader) -> None:
+        """The process that reports the event has become the leader."""
+        epoch = trace.leader_epoch
+        if epoch <= self._epoch:
             return
-        passed = [self._elections.pop(each) for each in sorted(self._elections)
-                  if each <= leader_epoch]  # fmt: skip
+        passed = [self._elections.pop(each) for each in sorted(self._elections) if each <= epoch]
         sources = [source for source, _ in passed]
         self.found.append(
             Leadership(
                 event.at_ms,
                 event.process,
-                leader_epoch,
+                epoch,
                 self._leader,
                 self._epoch,
-                int(str(event.fields["log_end_offset"])),
+                trace.log_end_offset,
                 next((each for each in sources if each in UNSAFE_SOURCES), (["", *sources])[-1]),
                 passed[0][1] if passed else (),
             )
         )
-        self._leader, self._epoch = event.process, leader_epoch
+        self._leader, self._epoch = event.process, epoch

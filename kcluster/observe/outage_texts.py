@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from kcluster.model import COORDINATOR, counted
+from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
 from kcluster.observe.outages import FirstWrite, Outage, Spans
 
 WIDTH: Final = 110
@@ -44,20 +45,19 @@ def sentence(outage: Outage, width: int = WIDTH) -> str:
 
 def subject(outage: Outage) -> str:
     """What began it: "broker 2 killed"."""
-    fields = outage.begun.fields
-    if outage.kind == "fault":
-        return f"{fields['kind']} {fields['target']} {fields['effect']}"
     ids = sorted(outage.timelines)
     names = [str(id) for id in ids if id != COORDINATOR]
     name = f"broker{'s' if len(names) > 1 else ''} {_listed(names)}" if names else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
-    match outage.kind:
-        case "killed" if fields.get("power_loss"):
+    match begun := trace_of(outage.begun):
+        case FaultSet():
+            return begun.text
+        case Signalled(power_loss=True) if outage.kind == "killed":
             return f"{name} lost power"
-        case "failed":
-            return f"{name} ended with {fields.get('how')}"
-        case "silent":
+        case Died():
+            return f"{name} ended with {begun.how}"
+        case _ if outage.kind == "silent":
             return f"{name} sent no heartbeats"
     return f"{name} {outage.kind}"
 

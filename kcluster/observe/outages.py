@@ -14,9 +14,12 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from kcluster.core import traces as t
 from kcluster.core.traces import Cause
 from kcluster.model import COORDINATOR, NO_LEADER, TopicPartition
-from kcluster.observe.fault_history import fault_of
+from kcluster.observe import event_traces as e
+from kcluster.observe.event_traces import trace_of
+from kcluster.observe.fault_history import parse_fault
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.timeline import Timeline, Victim
 from kcluster.wire.control import Moment
@@ -46,8 +49,6 @@ GUESSED_NS: Final = 10 * 10**9
 QUIET_MS: Final = 5_000
 """When the cluster is healthy, and no event has arrived for this long, all outages are over. It
 matters only after events were missed."""
-
-BY_PROCESS: Final = {"Signalled": "killed", "Asked": "stopped", "Paused": "paused"}
 
 ENDED: Final = ("killed", "stopped")
 """Kinds of outages in which a command ends the process somewhat later."""
@@ -109,7 +110,7 @@ class Outage:
         self._last = begun
         self.timelines: dict[int, Timeline] = {}
         """By the id of a process that was hit."""
-        self.victims: list[Victim] = []
+        self.victims: dict[int, Victim] = {}
         """What is known of these processes."""
         self.away: set[int] = set()
         """Those of the processes that are not back yet."""
@@ -150,7 +151,7 @@ class Outage:
         none = self.without_leader.partitions
         return {
             tp: at
-            for victim in self.victims
+            for victim in self.victims.values()
             for tp, at in victim.led.items()
             if at and tp not in none
         }
@@ -158,18 +159,18 @@ class Outage:
     @property
     def removed(self) -> set[TopicPartition]:
         """The partitions whose ISR a process had to leave."""
-        return {tp for victim in self.victims for tp in (victim.out | victim.back.keys())}
+        return {tp for victim in self.victims.values() for tp in (*victim.out, *victim.back)}
 
     @property
     def returned_ns(self) -> int:
         """When the last process started again, was resumed, or had no fault any more; 0 before."""
-        each = [victim.registered or victim.served for victim in self.victims]
+        each = [victim.registered or victim.served for victim in self.victims.values()]
         return max(each, default=0) if all(each) else 0
 
     @property
     def in_sync_ns(self) -> int:
         """When the last process was back in its last ISR; 0 if none had left one."""
-        return max((at for victim in self.victims for at in victim.back.values()), default=0)
+        return max((at for each in self.victims.values() for at in each.back.values()), default=0)
 
     @property
     def slowest_write(self) -> FirstWrite | None:
@@ -178,7 +179,7 @@ class Outage:
         return max(
             (
                 FirstWrite(at, tp, victim.led.get(tp, 0), victim.registered)
-                for victim in self.victims
+                for victim in self.victims.values()
                 for tp, at in victim.writes.items()
                 if at - victim.led.get(tp, 0) < within_ns
                 and (self.written is None or tp in self.written)
@@ -199,7 +200,7 @@ class Outages:
         """Those that are not over."""
         self._of: dict[int, Outage] = {}
         """The outage of each process that is not back yet."""
-        self._faults: dict[str, Outage] = {}
+        self._faults: dict[int, Outage] = {}
         """By the number of the fault, oldest first."""
         self._fenced: set[int] = set()
         self._first_ns = 0
@@ -223,10 +224,9 @@ class Outages:
 
     def _end_quiet(self, snapshot: ClusterSnapshot) -> None:
         """End outages whose last events were missed."""
-        active = {str(fault.number) for fault in snapshot.faults}
+        active = {self._faults.get(fault.number) for fault in snapshot.faults}
         for outage in [*self.open]:
-            is_active = str(outage.begun.fields.get("fault")) in active
-            if not is_active and snapshot.at_ms - outage.events[-1].at_ms > QUIET_MS:
+            if outage not in active and snapshot.at_ms - outage.events[-1].at_ms > QUIET_MS:
                 self._end(outage)
 
     def apply(self, event: ClusterEvent) -> None:
@@ -234,18 +234,23 @@ class Outages:
         if event.topic:
             if event.fields:
                 self._about_partition(event)
-        elif kind := BY_PROCESS.get(event.event):
-            is_clean = event.fields.get("signal", "SIGKILL") != "SIGKILL"
-            self._hit("stopped" if is_clean else kind, event)
-        elif event.event == "FaultSet":
-            self._begin_fault(event)
-        elif event.event in ("FaultHealed", "FaultEnded"):
-            if outage := self._faults.get(str(event.fields["fault"])):
-                self._returned(outage, event, outage.timelines)
-                if not outage.away:
-                    self._end(outage)
-        elif event.broker >= 0 or event.broker == COORDINATOR:
-            self._about_process(event)
+            return
+        match trace := trace_of(event):
+            case e.Signalled("SIGKILL"):
+                self._hit("killed", event)
+            case e.Signalled() | e.Asked():
+                self._hit("stopped", event)
+            case e.Paused():
+                self._hit("paused", event)
+            case e.FaultSet():
+                self._begin_fault(event, trace)
+            case e.FaultHealed(number) | e.FaultEnded(number):
+                if outage := self._faults.get(number):
+                    self._returned(outage, event, outage.timelines)
+                    if not outage.away:
+                        self._end(outage)
+            case _ if event.broker >= 0 or event.broker == COORDINATOR:
+                self._about_process(event, trace)
 
     # --- processes ------------------------------------------------------------------------
 
@@ -285,57 +290,55 @@ class Outages:
         """Follow the steps of a process. A paused or unreachable one counts as ended, because it
         leads nothing meanwhile."""
         timeline = outage.timelines[id] = Timeline([id], None)
-        outage.victims.append(timeline.victims[id])
+        outage.victims |= timeline.victims
         names = ("signalled", "died") if has_ended else ("signalled",)
         timeline.add_kill(Moment(name, id, incarnation, at) for name in names)
         outage.away.add(id)
 
-    def _about_process(self, event: ClusterEvent) -> None:
+    def _about_process(self, event: ClusterEvent, trace: t.Trace | e.Action | None) -> None:
         id = event.broker
         outage = self._of.get(id)
-        match event.event:
-            case "Died" | "Started" if id == COORDINATOR and outage is None:
-                if event.event == "Started" or _is_commanded(event):
+        # Without an event about a command, the supervisor ends a process to stop the cluster, or
+        # to restore a snapshot.
+        is_commanded = isinstance(trace, e.Died) and trace.how.endswith(" by command")
+        match trace:
+            case e.Died() | e.Started() if id == COORDINATOR and outage is None:
+                if isinstance(trace, e.Started) or is_commanded:
                     # The whole cluster was stopped, or it starts after its supervisor was killed.
                     for unfinished in [*self.open]:
                         self._end(unfinished)
                     return
                 self._hit("failed", event)
                 return
-            case "Died" if _is_commanded(event) and (outage is None or outage.kind not in ENDED):
-                return  # the coordinator ends as well
-            case "Died":
-                victim = outage.timelines[id].victims[id] if outage is not None else None
-                if victim is None or victim.incarnation != event.incarnation or (
-                    outage is not None and outage.kind not in ENDED
-                ):  # fmt: skip
+            case e.Died() if outage is None or outage.kind not in ENDED:
+                if not is_commanded:  # otherwise the coordinator ends as well
                     self._hit("failed", event)
-                    return
-            case "BrokerFenced":
+                return
+            case e.Died() if outage and outage.victims[id].incarnation != event.incarnation:
+                self._hit("failed", event)
+                return
+            case t.BrokerFenced(_, cause, silent_ms):
                 self._fenced.add(id)
-                if outage is None and event.fields.get("cause") == Cause.SESSION_EXPIRED:
+                if outage is None and cause == Cause.SESSION_EXPIRED:
                     outage = self._fault_for(id)
                     if outage is None:
-                        silent_ms = max(int(str(event.fields.get("silent_ms", 0))), 0)
-                        begun_ns = event.monotonic_ns - silent_ms * 10**6
+                        begun_ns = event.monotonic_ns - max(silent_ms, 0) * 10**6
                         if begun_ns > self._first_ns:  # earlier events may have the cause
                             self._hit("silent", event, begun_ns)
                         return
-            case "BrokerRegistered":
+            case t.BrokerRegistered():
                 self._fenced.add(id)
-            case "BrokerUnfenced":
+            case t.BrokerUnfenced():
                 self._fenced.discard(id)
                 if outage is not None and outage.kind == "silent":
                     self._returned(outage, event, [id])
-            case "Resumed":
-                if outage is not None:
-                    self._returned(outage, event, [id])
-            case "Removed":
-                if outage is not None:
-                    outage.add(event)
-                    self._back(outage, id)
+            case e.Resumed() if outage is not None:
+                self._returned(outage, event, [id])
+            case e.Removed() if outage is not None:
+                outage.add(event)
+                self._back(outage, id)
                 return
-            case "Started" | "Ready" | "PowerLost":
+            case e.Started() | e.Ready() | e.Resumed() | e.Died() | e.PowerLost():
                 pass
             case _:
                 return
@@ -350,14 +353,14 @@ class Outages:
         """Nothing keeps these processes from working any more."""
         outage.add(event)
         for id in ids:
-            victim = outage.timelines[id].victims[id]
+            victim = outage.victims[id]
             victim.registered = victim.registered or event.monotonic_ns
         self._check(outage)
 
     def _check(self, outage: Outage) -> None:
         """End the outage if all its processes work again, and are back in their ISRs."""
         for id in [*outage.away]:
-            victim = outage.timelines[id].victims[id]
+            victim = outage.victims[id]
             if id == COORDINATOR:
                 is_back = bool(victim.served or victim.registered)
             else:  # the quick conditions first: this is called for each event
@@ -386,17 +389,14 @@ class Outages:
         for spans in (outage.without_leader, outage.below_min_isr):
             for tp in [*spans.open]:
                 spans.end(tp, outage.last_ns)
-        for id in [id for id, other in self._of.items() if other is outage]:
-            del self._of[id]
-        for number in [number for number, other in self._faults.items() if other is outage]:
-            del self._faults[number]
+        self._of = {id: other for id, other in self._of.items() if other is not outage}
+        self._faults = {key: other for key, other in self._faults.items() if other is not outage}
 
     # --- faults ---------------------------------------------------------------------------
 
-    def _begin_fault(self, event: ClusterEvent) -> None:
-        outage = self._begin("fault", event)
-        self._faults[str(event.fields["fault"])] = outage
-        fault = fault_of(event)
+    def _begin_fault(self, event: ClusterEvent, trace: e.FaultSet) -> None:
+        outage = self._faults[trace.fault] = self._begin("fault", event)
+        fault = parse_fault(trace.kind, trace.target)
         brokers = [id for id in fault.ids if id != COORDINATOR] if fault is not None else []
         if fault is not None and not brokers and self._last is not None:
             brokers = [broker.id for broker in self._last.brokers]
@@ -412,45 +412,40 @@ class Outages:
 
     def _about_partition(self, event: ClusterEvent) -> None:
         tp = TopicPartition(event.topic, event.partition)
-        match event.event:
-            case "Elected":
-                self._elected(tp, event)
-            case "IsrShrunk" | "IsrExpanded":
-                self._new_isr(tp, event)
-            case "FirstCommitted":
+        match trace := trace_of(event):
+            case t.Elected():
+                self._elected(tp, event, trace)
+            case t.IsrShrunk(_, _, before, isr, cause):
+                self._new_isr(tp, event, before, isr, cause)
+            case t.IsrExpanded(_, _, before, isr):
+                self._new_isr(tp, event, before, isr, "")
+            case t.FirstCommitted():
                 self._first_committed(tp, event)
-            case "Truncated":
-                if outage := self._of.get(event.process):
-                    fields = event.fields
-                    cut = int(str(fields["from_offset"])) - int(str(fields["to_offset"]))
-                    outage.cut_records += cut
-                    outage.add(event)
-            case "TopicDeleted":
+            case t.Truncated() if outage := self._of.get(event.process):
+                outage.cut_records += trace.from_offset - trace.to_offset
+                outage.add(event)
+            case t.TopicDeleted():
                 self._deleted(event)
-            case "ReassignmentCompleted" | "ReassignmentCancelled":
-                gone = _ids(event, "gone")
+            case t.ReassignmentCompleted() | t.ReassignmentCancelled():
                 for outage in [*self.open]:
-                    for victim in outage.victims:
-                        if victim.id in gone:
-                            victim.out.discard(tp)
+                    for id in outage.victims.keys() & trace.gone:
+                        outage.victims[id].out.discard(tp)
                     self._check(outage)
 
     def _first_committed(self, tp: TopicPartition, event: ClusterEvent) -> None:
         for outage in self.found:
             if outage.is_over and event.monotonic_ns - outage.last_ns > WRITES_NS:
                 continue
-            waiting = {
-                v.id: v.led[tp] for v in outage.victims if v.led.get(tp) and tp not in v.writes
-            }
+            victims = outage.victims.values()
+            waiting = {v.id: v.led[tp] for v in victims if v.led.get(tp) and tp not in v.writes}
             for elected_ns in waiting.values():
                 if any(o is not outage and o.has_effect_after(elected_ns) for o in self.found):
                     outage.disturbed.add(tp)
             self._pass_on(outage, event, waiting)
 
-    def _elected(self, tp: TopicPartition, event: ClusterEvent) -> None:
-        before, leader = (int(str(event.fields[name])) for name in ("before", "leader"))
-        owner = self._owner(before, event)
-        if leader == NO_LEADER:
+    def _elected(self, tp: TopicPartition, event: ClusterEvent, trace: t.Elected) -> None:
+        owner = self._owner(trace.before, trace.cause)
+        if trace.leader == NO_LEADER:
             if owner is not None:
                 owner.without_leader.begin(tp, event.monotonic_ns)
         else:
@@ -458,13 +453,14 @@ class Outages:
                 if outage.without_leader.end(tp, event.monotonic_ns):
                     self._pass_on(outage, event, outage.timelines)
         if owner is not None:
-            self._pass_on(owner, event, [before])
+            self._pass_on(owner, event, [trace.before])
 
-    def _new_isr(self, tp: TopicPartition, event: ClusterEvent) -> None:
-        before, isr = _ids(event, "before"), _ids(event, "isr")
+    def _new_isr(
+        self, tp: TopicPartition, event: ClusterEvent, before: list[int], isr: list[int], cause: str
+    ) -> None:
         at, min_isr = event.monotonic_ns, self._min_isr(tp)
         for id in before:
-            if id not in isr and (owner := self._owner(id, event)):
+            if id not in isr and (owner := self._owner(id, cause)):
                 if len(isr) < min_isr <= len(before):
                     owner.below_min_isr.begin(tp, at)
                 owner.left_ns = owner.left_ns or at
@@ -473,12 +469,11 @@ class Outages:
         for outage in [*self.open]:
             if len(isr) >= min_isr and outage.below_min_isr.end(tp, at):
                 outage.add(event)
-            come = [victim.id for victim in outage.victims if victim.id in isr and tp in victim.out]
+            come = [id for id, victim in outage.victims.items() if id in isr and tp in victim.out]
             self._pass_on(outage, event, come)
 
-    def _owner(self, id: int, event: ClusterEvent) -> Outage | None:
+    def _owner(self, id: int, cause: str) -> Outage | None:
         """The outage for which the broker loses a leadership or its place in an ISR."""
-        cause = event.fields.get("cause")
         if cause not in REMOVALS:
             return None
         return self._of.get(id) or (self._fault_for(id) if cause in NOT_ASKED else None)
@@ -533,15 +528,3 @@ def _ends(snapshot: ClusterSnapshot) -> dict[TopicPartition, int]:
         )
         for partition in snapshot.partitions
     }
-
-
-def _is_commanded(died: ClusterEvent) -> bool:
-    """Whether the supervisor has ended the process. Without an event about a command, it did so to
-    stop the cluster, or to restore a snapshot."""
-    return str(died.fields.get("how", "")).endswith(" by command")
-
-
-def _ids(event: ClusterEvent, name: str) -> list[int]:
-    value = event.fields[name]
-    assert isinstance(value, list)
-    return value

@@ -8,12 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import msgspec
-
-from kcluster.core.traces import Cause
+from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause, Trace
 from kcluster.model import COORDINATOR
+from kcluster.observe.event_traces import (
+    Action,
+    Asked,
+    Died,
+    Paused,
+    Ready,
+    Resumed,
+    Signalled,
+    read_as,
+    trace_of,
+)
 from kcluster.observe.fault_history import FaultHistory
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.events import NO_BROKER, ClusterEvent
 
 UNKNOWN = "cause not in the journal"
 
@@ -25,26 +34,8 @@ CLOCKS_AGREE_MS = 5_000
 result that differs by more than this. The monotonic clock is wrong then: it begins again when the
 machine boots, and stops while it sleeps."""
 
-
-class ProcessHistory(msgspec.Struct):
-    """The last event of each kind about one process."""
-
-    signalled: ClusterEvent | None = None
-    asked: ClusterEvent | None = None
-    died: ClusterEvent | None = None
-    paused: ClusterEvent | None = None
-    resumed: ClusterEvent | None = None
-    registered: ClusterEvent | None = None
-    unfenced: ClusterEvent | None = None
-    fenced: ClusterEvent | None = None
-    ready: ClusterEvent | None = None
-
-
-FIELDS = {
-    "Signalled": "signalled", "Asked": "asked", "Died": "died", "Paused": "paused",
-    "Resumed": "resumed", "BrokerRegistered": "registered", "BrokerUnfenced": "unfenced",
-    "BrokerFenced": "fenced", "Ready": "ready",
-}  # fmt: skip
+Decision = tuple[int, int, int]
+"""A key that all events of one turn of a process share."""
 
 
 class ProcessHistories:
@@ -52,74 +43,88 @@ class ProcessHistories:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._histories: dict[int, ProcessHistory] = {}
+        self._last: dict[tuple[int, type], ClusterEvent] = {}
+        """By the id of a process and the class of a trace."""
         self._faults = FaultHistory(clock)
-
-    def __getitem__(self, id: int) -> ProcessHistory:
-        return self._histories.setdefault(id, ProcessHistory())
+        self.first_fenced: dict[Decision, int] = {}
+        """The first broker that the controller has fenced in each of its decisions."""
 
     def apply(self, event: ClusterEvent) -> None:
-        self._faults.apply(event)
-        if name := FIELDS.get(event.event):
-            setattr(self[event.broker], name, event)
+        """Take the next event that is about no topic."""
+        if event.broker == NO_BROKER and event.type != "chaos":
+            return  # there are many of groups and transactions
+        trace = trace_of(event)
+        self._last[event.broker, type(trace)] = event
+        if isinstance(trace, Action):
+            self._faults.apply(event, trace)
+        elif isinstance(trace, BrokerFenced):
+            self.first_fenced.setdefault(decision(event), event.broker)
+
+    def last(
+        self, id: int, kind: type[Trace | Action], after: ClusterEvent | None = None
+    ) -> ClusterEvent | None:
+        """The last event of this kind about the process. With `after`, it has to come later in the
+        journal than that event."""
+        event = self._last.get((id, kind))
+        return None if event and after and event.seq <= after.seq else event
 
     # --- causes ---------------------------------------------------------------------------
 
     def end(self, id: int) -> str:
         """Why the process last ended. UNKNOWN when no event says so."""
-        history = self[id]
-        died = history.died
+        died, signalled, asked = (self.last(id, kind) for kind in (Died, Signalled, Asked))
         if died is None:
             return UNKNOWN
-        signalled = history.signalled
         if signalled is not None and signalled.incarnation == died.incarnation:
-            option = " --power-loss" if signalled.fields.get("power_loss") else ""
-            return f"{signalled.fields.get('signal', 'a signal')} by kill-broker{option}"
-        if history.asked is not None and history.asked.incarnation == died.incarnation:
+            kill = read_as(signalled, Signalled)
+            return f"{kill.signal} by kill-broker{' --power-loss' if kill.power_loss else ''}"
+        if asked is not None and asked.incarnation == died.incarnation:
             return "stopped by stop-broker or restart"
-        how, reason = (str(died.fields.get(name, "")) for name in ("how", "reason"))
-        return (f"{how}, {reason}" if reason else how) or UNKNOWN
+        end = read_as(died, Died)
+        return (f"{end.how}, {end.reason}" if end.reason else end.how) or UNKNOWN
 
     def fencing(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker was fenced in the controller's decision that `at` belongs to."""
-        fenced = self[id].fenced
-        if fenced is None or not is_one_decision(fenced, at):
+        fenced = self.last(id, BrokerFenced)
+        if fenced is None or decision(fenced) != decision(at):
             return [UNKNOWN]
-        match fenced.fields.get("cause"):
+        trace = read_as(fenced, BrokerFenced)
+        match trace.cause:
             case Cause.PROCESS_ENDED:
-                died = self[id].died
+                died, ready = self.last(id, Died), self.last(COORDINATOR, Ready)
                 if died is None:
                     return [f"broker {id} was fenced: its process had ended", UNKNOWN]
                 first = f"broker {id} was fenced {ms(died, fenced)} after its process ended"
-                ready = self[COORDINATOR].ready
                 if ready is not None and ready.monotonic_ns > died.monotonic_ns:
                     first += f", because the coordinator was down until {self._clock(ready.at_ms)}"
                 return [first, self.end(id)]
             case Cause.SESSION_EXPIRED:
-                silent_ms = int(str(fenced.fields.get("silent_ms", -1)))
+                silent_ms = trace.silent_ms
                 silence = f"no heartbeat for {silent_ms:,} ms" if silent_ms >= 0 else "no heartbeat"
                 first = f"broker {id} was fenced: {silence}"
                 return [first, *(self.silence(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN])]
             case Cause.BROKER_RESTARTED:
                 return [f"broker {id} had ended and registered again", self.end(id)]
-        return [f"broker {id} was fenced", str(fenced.fields.get("cause") or UNKNOWN)]
+        return [f"broker {id} was fenced", trace.cause or UNKNOWN]
+
+    def unfencing(self, id: int, at: ClusterEvent) -> list[str]:
+        """Why the broker could lead a partition without a leader at the event `at`."""
+        registered, unfenced = self.last(id, BrokerRegistered), self.last(id, BrokerUnfenced)
+        if unfenced is None or decision(unfenced) != decision(at):
+            return ["there was no leader until a broker could lead again"]
+        first = f"there was no leader until broker {id} was unfenced"
+        return [first, f"{ms(registered, unfenced)} after it registered"] if registered else [first]
 
     def shutdown(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker was shutting down at the event `at`."""
-        history = self[id]
-        last = max(
-            (event for event in (history.asked, history.signalled) if event is not None),
-            key=lambda event: event.seq,
-            default=None,
-        )
-        first = f"broker {id} was shutting down"
-        if last is None or (history.died is not None and history.died.seq > last.seq):
-            return [first, UNKNOWN]
-        if last is history.signalled:
-            by = f"{last.fields.get('signal', 'a signal')} by kill-broker"
-        else:
-            by = "requested by stop-broker or restart"
-        return [first, f"{by}, {ms(last, at)} earlier"]
+        first, died = f"broker {id} was shutting down", self.last(id, Died)
+        asked = self.last(id, Asked, after=died)
+        if signalled := self.last(id, Signalled, after=asked or died):
+            signal = read_as(signalled, Signalled).signal
+            return [first, f"{signal} by kill-broker, {ms(signalled, at)} earlier"]
+        if asked is not None:
+            return [first, f"requested by stop-broker or restart, {ms(asked, at)} earlier"]
+        return [first, UNKNOWN]
 
     def disk_fault(self, id: int, at: ClusterEvent) -> list[str]:
         """The fault that the disk of the process had at the event `at`, if there was one."""
@@ -136,13 +141,12 @@ class ProcessHistories:
     def pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:
         """Describes the last pause of the process, if it lasted into the `within_ms` before
         `until`. Otherwise empty."""
-        paused, resumed = self[id].paused, self[id].resumed
+        paused = self.last(id, Paused)
         if paused is None:
             return ""
-        begin = self._clock(paused.at_ms)
-        if resumed is None or resumed.seq < paused.seq:
-            died = self[id].died
-            has_ended = died is not None and died.seq > paused.seq
+        begin, resumed = self._clock(paused.at_ms), self.last(id, Resumed, after=paused)
+        if resumed is None:
+            has_ended = self.last(id, Died, after=paused) is not None
             return "" if has_ended else f"paused by pause-broker since {begin}"
         if between_ms(resumed, until) > within_ms:
             return ""
@@ -150,11 +154,10 @@ class ProcessHistories:
 
     def loss(self, id: int) -> list[str]:
         """Why the controller assumes that the broker has lost records."""
-        registered = self[id].registered
-        if registered is not None and registered.fields.get("restart") == "lossy":
+        registered, signalled = self.last(id, BrokerRegistered), self.last(id, Signalled)
+        if registered is not None and read_as(registered, BrokerRegistered).restart == "lossy":
             first = f"broker {id} registered after a restart that may have lost records"
-            signalled = self[id].signalled
-            has_cause = signalled is not None and signalled.fields.get("power_loss")
+            has_cause = signalled is not None and read_as(signalled, Signalled).power_loss
             return [first, self.end(id)] if has_cause else [first]
         return [f"broker {id} registered without records that it had acknowledged"]
 
@@ -164,7 +167,7 @@ class ProcessHistories:
 
     def start(self, consequence: str) -> list[str]:
         """The last start of the coordinator, as the cause of `consequence`."""
-        ready = self[COORDINATOR].ready
+        ready = self.last(COORDINATOR, Ready)
         if ready is None:
             return [consequence]
         return [f"the coordinator had restarted at {self._clock(ready.at_ms)}, and {consequence}"]
@@ -172,18 +175,12 @@ class ProcessHistories:
     def catching_up(self, id: int, left: ClusterEvent | None, at: ClusterEvent) -> list[str]:
         """Describes how the broker returned to an ISR at the event `at`. `left` is the event that
         removed it from there; None when the journal has none."""
-        history = self[id]
-        away = left.seq if left is not None else -1
-        registered, unfenced, fenced = history.registered, history.unfenced, history.fenced
-        if (
-            registered is not None
-            and registered.seq > away
-            and (fenced is None or registered.seq > fenced.seq)
-        ):
+        registered = self.last(id, BrokerRegistered, after=left)
+        if registered is not None and self.last(id, BrokerFenced, after=registered) is None:
             after = f", {ms(registered, at)} after it registered"
-            if history.died is not None:
-                after += f", {ms(history.died, at)} after its process ended"
-        elif unfenced is not None and unfenced.seq > away:
+            if died := self.last(id, Died):
+                after += f", {ms(died, at)} after its process ended"
+        elif unfenced := self.last(id, BrokerUnfenced, after=left):
             after = f", {ms(unfenced, at)} after it was unfenced"
         elif left is not None:
             after = f", {ms(left, at)} after it was removed from the ISR"
@@ -192,11 +189,8 @@ class ProcessHistories:
         return [f"broker {id} caught up{after}"]
 
 
-def is_one_decision(one: ClusterEvent, other: ClusterEvent) -> bool:
-    """Whether both events come from the same turn of the same process."""
-    return (one.process, one.incarnation, one.monotonic_ns) == (
-        other.process, other.incarnation, other.monotonic_ns,
-    )  # fmt: skip
+def decision(event: ClusterEvent) -> Decision:
+    return event.process, event.incarnation, event.monotonic_ns
 
 
 def between_ms(earlier: ClusterEvent, later: ClusterEvent) -> float:

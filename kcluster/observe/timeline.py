@@ -21,8 +21,10 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from kcluster.core import traces as t
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.model import COORDINATOR, NO_LEADER, TopicPartition
+from kcluster.observe.event_traces import Died, Ready, trace_of
 from kcluster.wire.bus import ProcessState
 from kcluster.wire.control import Moment
 from kcluster.wire.events import ClusterEvent
@@ -202,81 +204,63 @@ class Timeline:
                 victim.detected = at
 
     def _about_victim(self, victim: Victim, event: ClusterEvent) -> None:
-        at = event.monotonic_ns
+        at, trace = event.monotonic_ns, trace_of(event)
         if at < victim.signalled:
-            if event.event == "BrokerFenced":
-                victim.was_fenced = True
-            elif event.event == "BrokerUnfenced":
-                victim.was_fenced = False
+            if isinstance(trace, t.BrokerFenced | t.BrokerUnfenced):
+                victim.was_fenced = isinstance(trace, t.BrokerFenced)
             return
-        match event.event:
-            case "Died" if event.incarnation == victim.incarnation:
+        match trace:
+            case Died() if event.incarnation == victim.incarnation:
                 self._died(victim, at)
-            case "BrokerFenced":
+            case t.BrokerFenced():
                 victim.detected = victim.detected or at
-            case "BrokerRegistered":
+            case t.BrokerRegistered():
                 victim.registered = victim.registered or at
                 victim.detected = victim.detected or at
-            case "BrokerUnfenced" if victim.registered:
+            case t.BrokerUnfenced() if victim.registered:
                 victim.unfenced = victim.unfenced or at
-            case "Ready" if event.incarnation > victim.incarnation:
+            case Ready() if event.incarnation > victim.incarnation:
                 victim.served = victim.served or at
 
     def _about_partition(self, event: ClusterEvent) -> None:
-        tp, at, fields = (
-            TopicPartition(event.topic, event.partition),
-            event.monotonic_ns,
-            event.fields,
-        )
-        match event.event:
-            case "Elected":
+        tp, at = TopicPartition(event.topic, event.partition), event.monotonic_ns
+        match trace := trace_of(event):
+            case t.Elected():
                 for victim in self.victims.values():
-                    self._elected(victim, tp, fields, at)
-            case "IsrShrunk" | "IsrExpanded":
-                isr, isr_before = fields["isr"], fields["before"]
-                assert isinstance(isr, list)
-                assert isinstance(isr_before, list)
+                    self._elected(victim, tp, trace, at)
+            case t.IsrShrunk() | t.IsrExpanded():
                 for victim in self.victims.values():
-                    if victim.id in isr_before:
+                    if victim.id in trace.before or victim.id in trace.isr:
                         victim.held.add(tp)
-                    if victim.id in isr:
+                    if victim.id in trace.isr:
                         if tp in victim.out and at >= victim.signalled:
                             victim.back[tp] = at
                         victim.out.discard(tp)
-                        victim.held.add(tp)
                     elif tp in victim.held:
                         victim.out.add(tp)
-            case "FirstCommitted" if int(str(fields["leader_epoch"])) > self._epochs.get(tp, -1):
+            case t.FirstCommitted() if trace.leader_epoch > self._epochs.get(tp, -1):
                 for victim in self.victims.values():
                     if at >= victim.signalled:
                         victim.writes.setdefault(tp, at)
-            case "TopicDeleted":
-                known = self._epochs.keys() | {
-                    tp for victim in self.victims.values() for tp in victim.held
-                }
+            case t.TopicDeleted():
+                known = set(self._epochs).union(*(each.held for each in self.victims.values()))
                 for tp in [tp for tp in known if tp.topic == event.topic]:
                     self._forget(tp)
 
-    def _elected(
-        self,
-        victim: Victim,
-        tp: TopicPartition,
-        fields: dict[str, str | int | bool | list[int]],
-        at: int,
-    ) -> None:
-        leader = fields["leader"]
+    def _elected(self, victim: Victim, tp: TopicPartition, trace: t.Elected, at: int) -> None:
+        leader = trace.leader
         if leader == victim.id and (at < victim.signalled or not victim.died or at < victim.died):
             # The victim was elected between the reading of the image and its end.
             victim.led[tp] = 0
-            self._epochs[tp] = int(str(fields["leader_epoch"]))
+            self._epochs[tp] = trace.leader_epoch
         elif tp in victim.led:
             if at < victim.signalled:
                 del victim.led[tp]
             elif leader != NO_LEADER:
                 victim.led[tp] = victim.led[tp] or at
-        elif self._has_no_image and fields["before"] == victim.id and not victim.registered:
+        elif self._has_no_image and trace.before == victim.id and not victim.registered:
             victim.led[tp] = 0 if leader == NO_LEADER else at
-            self._epochs[tp] = int(str(fields["leader_epoch"])) - 1
+            self._epochs[tp] = trace.leader_epoch - 1
 
     def _forget(self, tp: TopicPartition) -> None:
         """The topic was deleted, so its partitions do not count any more."""
@@ -303,22 +287,17 @@ class Timeline:
 
     def reached(self) -> str:
         """The stage in words, with what the next one waits for."""
-        return self.stage + self._lacking(self.stage)
-
-    def _lacking(self, stage: str) -> str:
-        victims = self.victims.values()
+        stage, victims = self.stage, self.victims.values()
         if stage == "detected":
             unled = sorted(str(tp) for victim in victims for tp, at in victim.led.items() if not at)
-            return f": no leader for {_some(unled)}"
+            return f"{stage}: no leader for {_some(unled)}"
         if stage == "elected":
-            away = [
-                str(each.id) for each in victims if each.id != COORDINATOR and not each.unfenced
-            ]
-            if away:
-                return f": broker {', '.join(away)} is not back"
+            brokers = [each for each in victims if each.id != COORDINATOR]
+            if away := [str(each.id) for each in brokers if not each.unfenced]:
+                return f"{stage}: broker {', '.join(away)} is not back"
             if out := sorted(str(tp) for victim in victims for tp in victim.out):
-                return f": not in the ISR of {_some(out)}"
-        return ""
+                return f"{stage}: not in the ISR of {_some(out)}"
+        return stage
 
     def ms(self, stage: str) -> float | None:
         """Time from the first signal until all victims had reached `stage`. None before that."""
@@ -345,22 +324,20 @@ def _steps(victim: Victim, begin: int) -> list[Step]:
     def ms(at: int) -> float:
         return round((at - begin) / 1e6, 1)
 
-    def step(event: str, at: int) -> Step:
-        return Step(event, victim.id, ms(at), is_late=event in victim.late)
+    def step(event: str, at: int, partitions: int | None = None) -> Step:
+        return Step(event, victim.id, ms(at), partitions, is_late=event in victim.late)
+
+    def step_of_all(event: str, times: dict[TopicPartition, int]) -> Step:
+        """A step that is done when it has happened in all of these partitions."""
+        last, first_ms = max(times, key=lambda tp: times[tp]), ms(min(times.values()))
+        found = step(event, times[last], len(times))
+        return msgspec.structs.replace(found, first_ms=first_ms, partition=str(last))
 
     plain = [(name, getattr(victim, name)) for name in ("signalled", "died", "detected")]
     found = [step(event, at) for event, at in plain if at]
     if victim.id != COORDINATOR and victim.is_reached("elected"):
-        elections = victim.led or {TopicPartition("", 0): victim.detected}
-        last = max(elections, key=lambda tp: elections[tp])
-        found.append(
-            msgspec.structs.replace(
-                step("elected", elections[last]),
-                partitions=len(victim.led),
-                first_ms=ms(min(elections.values())) if victim.led else None,
-                partition=str(last) if victim.led else "",
-            )
-        )
+        led = victim.led
+        found.append(step_of_all("elected", led) if led else step("elected", victim.detected, 0))
     writes = {tp: at for tp, at in victim.writes.items() if victim.led.get(tp)}
     if writes:
         tp = min(writes, key=lambda tp: writes[tp])
@@ -368,15 +345,7 @@ def _steps(victim: Victim, begin: int) -> list[Step]:
     if victim.registered:
         found.append(step("registered", victim.registered))
     if victim.back and not victim.out:
-        last = max(victim.back, key=lambda tp: victim.back[tp])
-        found.append(
-            msgspec.structs.replace(
-                step("in_sync", victim.back[last]),
-                partitions=len(victim.back),
-                first_ms=ms(min(victim.back.values())),
-                partition=str(last),
-            )
-        )
+        found.append(step_of_all("in_sync", victim.back))
     if victim.is_reached("recovered"):
         found.append(step("recovered", victim.recovered))
     return found

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 from kcluster.core import traces as t
 from kcluster.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.events import ClusterEvent, isr_text, leader_text, replicas_text
 
 Fields = dict[str, str | int | bool | list[int]]
 
@@ -67,14 +67,11 @@ class Chronicle:
         fields: Fields | None = None,
     ) -> None:
         """Record something that the supervisor itself did or saw."""
-        self._keep(
-            [
-                ClusterEvent(
-                    self._number(), at_ms, monotonic_ns, SUPERVISOR, incarnation, type, event, text,
-                    broker=broker, fields=fields or {},
-                )
-            ]
+        action = ClusterEvent(
+            self._number(), at_ms, monotonic_ns, SUPERVISOR, incarnation, type, event, text,
+            broker=broker, fields=fields or {},
         )  # fmt: skip
+        self._keep([action])
 
     def add_traces(
         self,
@@ -122,12 +119,12 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
     """The event type and the text for users. None when the trace is not worth an event."""
     match trace:
         case t.Elected(_, _, before, leader, epoch, source, _):
-            text = f"leader {_leader(before)} → {_leader(leader)}, epoch {epoch}"
+            text = f"leader {leader_text(before)} → {leader_text(leader)}, epoch {epoch}"
             return "election", f"{text}, {SOURCES.get(source, source)}".rstrip(", ")
         case t.IsrShrunk(_, _, before, isr, cause):
-            return "isr", f"{_set(before)} → {_set(isr)}, {CAUSES.get(cause, cause)}"
+            return "isr", f"{isr_text(before)} → {isr_text(isr)}, {CAUSES.get(cause, cause)}"
         case t.IsrExpanded(_, _, before, isr):
-            return "isr", f"{_set(before)} → {_set(isr)}"
+            return "isr", f"{isr_text(before)} → {isr_text(isr)}"
         case t.IsrRefused(_, _, error):
             return "isr", f"the controller refused a change: {error}"
         case t.FellBehind(_, _, broker, _, end, leader_end, behind):
@@ -147,16 +144,17 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
                 return "role", f"has no leader to follow in epoch {epoch}"
             return "role", f"follows broker {leader} in epoch {epoch}"
         case t.ReassignmentStarted(_, _, before, target, adding, removing):
-            changes = [f"adds {_list(adding)}"] if adding else []
-            changes += [f"removes {_list(removing)}"] if removing else []
+            changes = [f"adds {replicas_text(adding)}"] if adding else []
+            changes += [f"removes {replicas_text(removing)}"] if removing else []
             how = f", {' and '.join(changes)}" if changes else ""
-            return "reassign", f"started: replicas {_list(before)} → {_list(target)}{how}"
+            moved = f"{replicas_text(before)} → {replicas_text(target)}"
+            return "reassign", f"started: replicas {moved}{how}"
         case t.ReassignmentCompleted(_, _, replicas, gone, _, _):
-            return "reassign", f"complete: replicas {_list(replicas)}" + (
-                f", removed {_list(gone)}" if gone else ""
-            )
+            removed = f", removed {replicas_text(gone)}" if gone else ""
+            return "reassign", f"complete: replicas {replicas_text(replicas)}{removed}"
         case t.ReassignmentCancelled(_, _, replicas, gone, _, _):
-            return "reassign", f"cancelled: replicas {_list(replicas)}, {_list(gone)} not added"
+            not_added = f"{replicas_text(gone)} not added"
+            return "reassign", f"cancelled: replicas {replicas_text(replicas)}, {not_added}"
         case t.ReplicaMovedAway(_, _, end):
             return "reassign", f"deletes its replica, which was moved; log end offset {end}"
         case t.BrokerFenced(_, cause, silent):
@@ -239,27 +237,9 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
             more = counted(committed + aborted, "more transaction")
             return "transaction", f"{more}: {committed:,} committed, {aborted:,} aborted"
         case t.TransactionTimedOut(id, timeout):
-            return (
-                "transaction",
-                f"{id} aborted and its producer fenced: open for over {timeout} ms",
-            )
+            cause = f"open for over {timeout} ms"
+            return "transaction", f"{id} aborted and its producer fenced: {cause}"
         case t.ProducerFenced(id):
-            return (
-                "transaction",
-                f"{id} aborted and its producer fenced by a new producer, an abort command or a"
-                " restore",
-            )
+            cause = "a new producer, an abort command or a restore"
+            return "transaction", f"{id} aborted and its producer fenced by {cause}"
     return None
-
-
-def _leader(broker: int) -> str:
-    return "none" if broker == NO_LEADER else str(broker)
-
-
-def _list(ids: Sequence[int]) -> str:
-    """Replicas in the order of the assignment: the first one is the preferred leader."""
-    return ",".join(map(str, ids)) or "none"
-
-
-def _set(ids: Sequence[int]) -> str:
-    return "{" + ",".join(str(id) for id in sorted(ids)) + "}"

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from kcluster.core import traces as t
+from kcluster.observe.event_traces import trace_of
 from kcluster.wire.events import ClusterEvent
 
 
@@ -53,32 +55,24 @@ def log_history(events: Iterable[ClusterEvent], topic: str, partition: int) -> L
     begins: dict[int, int] = {}
     """The log end offset of the leader at the beginning of each leader epoch."""
     for event in events:
-        if event.topic != topic:
+        if event.topic != topic or event.partition not in (-1, partition):
             continue
-        if event.event in ("TopicCreated", "TopicDeleted"):
-            for each in (cuts, compacted, epochs, begins):
-                each.clear()
-        elif event.partition == partition:
-            broker = event.process
-            match event.event:
-                case "Truncated":
-                    cuts[broker] = Cut(_number(event, "to_offset"), _number(event, "from_offset"))
-                case "LogCompacted":
-                    compacted[broker] = Compacted(
-                        _number(event, "cleaned_end"), _number(event, "records_after")
-                    )
-                case "BecameFollower" | "BecameLeader":
-                    epoch = _number(event, "leader_epoch")
-                    epochs[broker] = max(epoch, epochs.get(broker, -1))
-                    if event.event == "BecameLeader":
-                        begins[epoch] = _number(event, "log_end_offset")
+        broker = event.process
+        match trace := trace_of(event):
+            case t.TopicCreated() | t.TopicDeleted():
+                for each in (cuts, compacted, epochs, begins):
+                    each.clear()
+            case t.Truncated():
+                cuts[broker] = Cut(trace.to_offset, trace.from_offset)
+            case t.LogCompacted():
+                compacted[broker] = Compacted(trace.cleaned_end, trace.records_after)
+            case t.BecameFollower() | t.BecameLeader():
+                epochs[broker] = max(trace.leader_epoch, epochs.get(broker, -1))
+                if isinstance(trace, t.BecameLeader):
+                    begins[trace.leader_epoch] = trace.log_end_offset
     different = {}
     for broker, known in epochs.items():
         newer = [offset for epoch, offset in begins.items() if epoch > known]
         if newer:
             different[broker] = min(newer)
     return LogHistory(cuts, compacted, different)
-
-
-def _number(event: ClusterEvent, name: str) -> int:
-    return int(str(event.fields[name]))

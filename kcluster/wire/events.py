@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from kcluster.model import COORDINATOR, OUTPUT_COORDINATOR, SUPERVISOR, output_id
+from kcluster.model import COORDINATOR, NO_LEADER, OUTPUT_COORDINATOR, SUPERVISOR, output_id
 
 NO_BROKER = -1
 """The value of `broker` for an event that is not about one process."""
@@ -89,6 +89,19 @@ def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
             break
         expected = event.seq + 1
     return found
+
+
+def leader_text(broker: int) -> str:
+    return "none" if broker == NO_LEADER else str(broker)
+
+
+def replicas_text(ids: Iterable[int]) -> str:
+    """Replicas in the order of the assignment: the first one is the preferred leader."""
+    return ",".join(map(str, ids)) or "none"
+
+
+def isr_text(ids: Iterable[int]) -> str:
+    return "{" + ",".join(map(str, sorted(ids))) + "}"
 
 
 _encoder = msgspec.json.Encoder()

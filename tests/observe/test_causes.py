@@ -497,6 +497,18 @@ def test_a_reassignment_moves_a_replica_and_the_leader() -> None:
     )
 
 
+def test_a_reassignment_that_replaces_another_one_explains_the_replica_that_it_removes() -> None:
+    journal = MadeUpJournal()
+    created(journal)
+    journal.coordinator(
+        1_000,
+        t.ReassignmentStarted("orders", 0, [1, 2, 3, 4, 5], [1, 2, 5], [5], [3]),
+        t.IsrShrunk("orders", 0, [1, 2, 3, 4], [1, 2, 3], "reassigned"),
+    )
+    causes = ["broker 4 no longer has a replica", "reassigned to replicas 1,2,5"]
+    assert history(journal).changes[-1].causes == causes
+
+
 def test_a_leader_gets_a_new_epoch_when_a_reassignment_removes_a_replica() -> None:
     journal = MadeUpJournal()
     created(journal)

@@ -6,12 +6,14 @@ import itertools
 
 import pytest
 
+from kcluster.core import traces as t
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.lines import plain, width_of
 from kcluster.tui.log_history import NOTHING, Compacted, Cut, LogHistory, log_history
 from kcluster.tui.partition_picture import partition_picture, unequal_records
 from kcluster.tui.symbols import ASCII, UNICODE, Symbols
-from tests.tui import examples, logs
+from tests.client.made_up_journal import MadeUpJournal
+from tests.tui import logs
 from tests.tui.test_pictures import assert_golden
 
 DOWN = ("leader", "in-sync", "down")
@@ -95,23 +97,15 @@ def test_a_follower_in_the_isr_is_drawn_with_all_committed_records() -> None:
 
 
 def test_events_tell_what_replicas_have_removed_and_compacted() -> None:
-    def event(process: int, name: str, **fields: int) -> None:
-        found = examples.event(
-            len(events), 0, "log", name, "", topic="orders", partition=0, process=process
-        )
-        found.fields.update(fields)
-        events.append(found)
-
-    events: list = []  # type: ignore[type-arg]
-    event(1, "BecameLeader", leader_epoch=0, log_end_offset=0)
-    event(2, "BecameFollower", leader_epoch=0)
-    event(3, "BecameFollower", leader_epoch=0)
-    event(3, "BecameFollower", leader_epoch=1)
-    event(2, "BecameLeader", leader_epoch=1, log_end_offset=984)
+    journal = MadeUpJournal()
+    events = journal.events
+    journal.by(0, 1, t.BecameLeader("orders", 0, 0, 0))
+    journal.by(0, 2, t.BecameFollower("orders", 0, 0, 1))
+    journal.by(0, 3, t.BecameFollower("orders", 0, 0, 1), t.BecameFollower("orders", 0, 1, 2))
+    journal.by(0, 2, t.BecameLeader("orders", 0, 1, 984))
     assert log_history(events, "orders", 0) == LogHistory(different={1: 984})
-    event(1, "BecameFollower", leader_epoch=1)
-    event(1, "Truncated", from_offset=1_116, to_offset=984)
-    event(1, "LogCompacted", cleaned_end=500, records_after=10)
+    journal.by(0, 1, t.BecameFollower("orders", 0, 1, 2), t.Truncated("orders", 0, 1_116, 984))
+    journal.by(0, 1, t.LogCompacted("orders", 0, 500, 9_000, 180, 500, 10))
     assert log_history(events, "orders", 0) == LogHistory(
         {1: Cut(984, 1_116)}, {1: Compacted(500, 10)}
     )

@@ -1,0 +1,110 @@
+"""Reads events back as structs, so that code can match on classes with typed fields. No I/O.
+
+    trace --> processes/chronicle.py --> ClusterEvent with `fields` --> `trace_of` --> trace
+
+The events of server processes have their classes in `kcluster/core/traces.py`. Those of the
+supervisor are here. Each class has the name of its event, and the names of its `fields`.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar, get_args
+
+import msgspec
+
+from kcluster.core.traces import AnyTrace, Trace
+from kcluster.wire.events import ClusterEvent
+
+
+class Action(msgspec.Struct, frozen=True):
+    """Something that the supervisor did or saw. `ClusterEvent.broker` names the process."""
+
+
+class Started(Action, frozen=True):
+    """A process was created."""
+
+
+class Ready(Action, frozen=True):
+    """A process has begun to serve."""
+
+
+class Asked(Action, frozen=True):
+    """A command has asked a process to stop."""
+
+
+class Signalled(Action, frozen=True):
+    """`kill-broker` has sent a signal to a process."""
+
+    signal: str
+    power_loss: bool = False
+
+
+class Died(Action, frozen=True):
+    how: str = ""
+    """Such as "SIGKILL by command"."""
+    reason: str = ""
+    """Why the process has failed; empty if that is not known."""
+
+
+class PowerLost(Action, frozen=True):
+    """The unsynced data of a killed process were removed."""
+
+
+class Paused(Action, frozen=True):
+    """A process has received SIGSTOP."""
+
+
+class Resumed(Action, frozen=True):
+    """A paused process has received SIGCONT."""
+
+
+class Removed(Action, frozen=True):
+    """A broker was removed from the cluster."""
+
+
+class FaultSet(Action, frozen=True):
+    fault: int
+    """The number of the fault."""
+    kind: str
+    target: str
+    effect: str
+
+    @property
+    def text(self) -> str:
+        """Such as "link 1-2 drops all messages"."""
+        return f"{self.kind} {self.target} {self.effect}"
+
+
+class FaultHealed(Action, frozen=True):
+    """A command has ended a fault."""
+
+    fault: int
+
+
+class FaultEnded(Action, frozen=True):
+    """A fault has ended without a command, for example because its time was over."""
+
+    fault: int
+
+
+CLASSES: Final[dict[str, type[Trace | Action]]] = {
+    each.__name__: each for each in (*get_args(AnyTrace), *Action.__subclasses__())
+}
+
+T = TypeVar("T", bound=Trace | Action)
+
+
+def trace_of(event: ClusterEvent) -> Trace | Action | None:
+    """The event as a struct. Fields that an older release did not write have their defaults. None
+    when the event has no class here, or its fields do not fit the class."""
+    kind = CLASSES.get(event.event)
+    try:
+        return None if kind is None else read_as(event, kind)
+    except msgspec.ValidationError:
+        return None
+
+
+def read_as(event: ClusterEvent, kind: type[T]) -> T:
+    """For an event of which `trace_of` has already given this class."""
+    fields = {**event.fields, "topic": event.topic, "partition": event.partition}
+    return msgspec.convert(fields, kind)
