@@ -63,37 +63,36 @@ class Trace(msgspec.Struct, frozen=True, tag=True):
         return f"{type(self).__name__}({', '.join(fields)})"
 
 
-class BecameLeader(Trace, frozen=True):
+class PartitionTrace(Trace, frozen=True):
+    """Base class of the traces about one partition. Their own fields follow these two."""
+
     topic: str
     partition: int
+
+
+class BecameLeader(PartitionTrace, frozen=True):
     leader_epoch: int
     log_end_offset: int
     high_watermark: int = -1
     """The high watermark that the new leader knows of so far; -1 in traces of older releases."""
 
 
-class FirstCommitted(Trace, frozen=True):
+class FirstCommitted(PartitionTrace, frozen=True):
     """The first records of a leader epoch are committed, so producers with acks=all are served
     again."""
 
-    topic: str
-    partition: int
     leader_epoch: int
     high_watermark: int
 
 
-class BecameFollower(Trace, frozen=True):
-    topic: str
-    partition: int
+class BecameFollower(PartitionTrace, frozen=True):
     leader_epoch: int
     leader: int
 
 
-class FellBehind(Trace, frozen=True):
+class FellBehind(PartitionTrace, frozen=True):
     """A member of the ISR has not kept up, so the leader proposes an ISR without it."""
 
-    topic: str
-    partition: int
     broker_id: int
     leader_epoch: int
     log_end_offset: int
@@ -105,9 +104,7 @@ class FellBehind(Trace, frozen=True):
     this epoch."""
 
 
-class IsrShrunk(Trace, frozen=True):
-    topic: str
-    partition: int
+class IsrShrunk(PartitionTrace, frozen=True):
     before: list[int]
     isr: list[int]
     cause: str
@@ -115,22 +112,16 @@ class IsrShrunk(Trace, frozen=True):
     as well, and does not know the cause: it has "granted by the controller" here."""
 
 
-class IsrExpanded(Trace, frozen=True):
-    topic: str
-    partition: int
+class IsrExpanded(PartitionTrace, frozen=True):
     before: list[int]
     isr: list[int]
 
 
-class IsrRefused(Trace, frozen=True):
-    topic: str
-    partition: int
+class IsrRefused(PartitionTrace, frozen=True):
     error: str
 
 
-class Elected(Trace, frozen=True):
-    topic: str
-    partition: int
+class Elected(PartitionTrace, frozen=True):
     before: int
     """The leader before the election; -1 for none."""
     leader: int
@@ -141,20 +132,16 @@ class Elected(Trace, frozen=True):
     """One of `Cause`; empty in traces of older releases."""
 
 
-class ReassignmentStarted(Trace, frozen=True):
+class ReassignmentStarted(PartitionTrace, frozen=True):
     """The controller has started to move a partition to other replicas (KIP-455)."""
 
-    topic: str
-    partition: int
     before: list[int]
     target: list[int]
     adding: list[int]
     removing: list[int]
 
 
-class ReassignmentCompleted(Trace, frozen=True):
-    topic: str
-    partition: int
+class ReassignmentCompleted(PartitionTrace, frozen=True):
     replicas: list[int]
     gone: list[int]
     leader: int
@@ -162,9 +149,7 @@ class ReassignmentCompleted(Trace, frozen=True):
     """Higher than before when replicas were removed, even if the leader has stayed the same."""
 
 
-class ReassignmentCancelled(Trace, frozen=True):
-    topic: str
-    partition: int
+class ReassignmentCancelled(PartitionTrace, frozen=True):
     replicas: list[int]
     gone: list[int]
     """The replicas that were being added."""
@@ -172,11 +157,9 @@ class ReassignmentCancelled(Trace, frozen=True):
     leader_epoch: int
 
 
-class ReplicaMovedAway(Trace, frozen=True):
+class ReplicaMovedAway(PartitionTrace, frozen=True):
     """A broker deletes its replica, because the partition was reassigned to other brokers."""
 
-    topic: str
-    partition: int
     log_end_offset: int
 
 
@@ -200,30 +183,22 @@ class BrokerRegistered(Trace, frozen=True):
     """What the broker's previous end means for its logs: clean, crash or lossy."""
 
 
-class Truncated(Trace, frozen=True):
-    topic: str
-    partition: int
+class Truncated(PartitionTrace, frozen=True):
     from_offset: int
     to_offset: int
 
 
-class SegmentRolled(Trace, frozen=True):
-    topic: str
-    partition: int
+class SegmentRolled(PartitionTrace, frozen=True):
     base_offset: int
 
 
-class SegmentDeleted(Trace, frozen=True):
-    topic: str
-    partition: int
+class SegmentDeleted(PartitionTrace, frozen=True):
     base_offset: int
     size_bytes: int
     cause: str
 
 
-class LogCompacted(Trace, frozen=True):
-    topic: str
-    partition: int
+class LogCompacted(PartitionTrace, frozen=True):
     cleaned_end: int
     """Exclusive end of the compacted part: below it, there is one record for each key."""
     bytes_before: int
@@ -232,16 +207,12 @@ class LogCompacted(Trace, frozen=True):
     records_after: int
 
 
-class LogRecovered(Trace, frozen=True):
-    topic: str
-    partition: int
+class LogRecovered(PartitionTrace, frozen=True):
     log_end_offset: int
     cut_bytes: int
 
 
-class LogOffline(Trace, frozen=True):
-    topic: str
-    partition: int
+class LogOffline(PartitionTrace, frozen=True):
     cause: str
 
 

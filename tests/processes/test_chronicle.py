@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import get_args
+from typing import get_args, get_type_hints
 
 import msgspec
 import pytest
@@ -74,10 +74,10 @@ def test_an_election_without_a_result_shows_no_leader() -> None:
 
 
 def test_each_trace_has_an_event_type_and_a_text() -> None:
-    examples = {"list[int]": [1], "str": "x", "int": 1}
-    for kind in t.Trace.__subclasses__():
-        types = kind.__annotations__.items()
-        described = describe(kind(**{name: examples[annotation] for name, annotation in types}))
+    examples = {list[int]: [1], str: "x", int: 1}
+    for kind in get_args(t.AnyTrace):
+        types = get_type_hints(kind)
+        described = describe(kind(*(examples[types[name]] for name in kind.__struct_fields__)))
         assert described is not None, kind
         type, text = described
         assert type in TYPES
@@ -94,7 +94,8 @@ def test_the_event_of_a_fenced_producer_names_all_possible_causes() -> None:
 
 
 def test_each_trace_can_be_decoded() -> None:
-    assert set(get_args(t.AnyTrace)) == set(t.Trace.__subclasses__())
+    classes = {*t.Trace.__subclasses__(), *t.PartitionTrace.__subclasses__()}
+    assert set(get_args(t.AnyTrace)) == classes - {t.PartitionTrace}
 
 
 def test_traces_are_decoded_as_they_were_encoded() -> None:
