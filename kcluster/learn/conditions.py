@@ -210,8 +210,8 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if not found:
             return False
         if self.new_records:
-            known = sum(_log_end(each) for each in before.partitions(self.topic, self.partition))
-            if sum(_log_end(each) for each in found) - known < self.new_records:
+            known = sum(log_end(each) for each in before.partitions(self.topic, self.partition))
+            if sum(log_end(each) for each in found) - known < self.new_records:
                 return False
         if self.records_at_most is not None and sum(map(_records, found)) > self.records_at_most:
             return False
@@ -228,16 +228,16 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             for each in found
         ):
             return False
-        above = sum(_log_end(each) - high_watermark(each) for each in found)
+        above = sum(log_end(each) - high_watermark(each) for each in found)
         return not self.unconfirmed or above >= self.unconfirmed
 
     def figures(self, now: State, before: State) -> Figures:
         """With `new_records`: how many there are, and in which partitions."""
         if not self.new_records:
             return {}
-        known = {each.partition: _log_end(each) for each in before.partitions(self.topic)}
+        known = {each.partition: log_end(each) for each in before.partitions(self.topic)}
         new = {
-            f"{each.topic}-{each.partition}": _log_end(each) - known.get(each.partition, 0)
+            f"{each.topic}-{each.partition}": log_end(each) - known.get(each.partition, 0)
             for each in now.partitions(self.topic)
         }
         return {
@@ -246,29 +246,18 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         }
 
 
-def _log_end(partition: PartitionStatus) -> int:
+def log_end(partition: PartitionStatus) -> int:
     """The log end offset of the leader."""
-    return next(
-        (each.log_end or 0 for each in partition.replicas if each.broker == partition.leader), 0
-    )
+    return partition.leader_replica.log_end or 0
 
 
 def _records(partition: PartitionStatus) -> int:
-    return _log_end(partition) - next(
-        (each.log_start or 0 for each in partition.replicas if each.broker == partition.leader), 0
-    )
+    return log_end(partition) - (partition.leader_replica.log_start or 0)
 
 
 def high_watermark(partition: PartitionStatus) -> int:
     """The high watermark that the leader knows."""
-    return next(
-        (
-            each.high_watermark or 0
-            for each in partition.replicas
-            if each.broker == partition.leader
-        ),
-        0,
-    )
+    return partition.leader_replica.high_watermark or 0
 
 
 class GroupIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -26,9 +26,10 @@ from kcluster.learn.conditions import (
     high_watermark,
     idle_members,
     lag_of,
+    log_end,
 )
 from kcluster.model import NO_LEADER
-from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from kcluster.observe.snapshot import PartitionStatus
 
 Value = str | int | bool | list[int] | None
 """None for a figure that is not known."""
@@ -39,28 +40,16 @@ Output = Mapping[str, Counter[str]]
 PLACE: Final = re.compile(r"\{(\w+)(?:\.(\w+))?(?: +([^{}]+?))? *\}")
 
 
-def _leading(partition: PartitionStatus) -> ReplicaStatus | None:
-    return next((each for each in partition.replicas if each.broker == partition.leader), None)
-
-
 def _records(partition: PartitionStatus) -> int | None:
-    found = _leading(partition)
-    if found is None or found.log_end is None or found.log_start is None:
+    found = partition.leader_replica
+    if found.log_end is None or found.log_start is None:
         return None
     return found.log_end - found.log_start
 
 
 def _followers(partition: PartitionStatus) -> list[int]:
-    return [
-        each.broker
-        for each in partition.replicas
-        if each.broker != partition.leader and each.broker in partition.isr
-    ]
-
-
-def _log_end(partition: PartitionStatus) -> int | None:
-    found = _leading(partition)
-    return found.log_end if found is not None else None
+    in_sync = [each.broker for each in partition.replicas if each.broker in partition.isr]
+    return [id for id in in_sync if id != partition.leader]
 
 
 OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
@@ -68,12 +57,12 @@ OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
     "follower": lambda each: next(iter(_followers(each)), None),
     "followers": _followers,
     "isr": lambda each: each.isr,
-    "log_end": _log_end,
-    "last_offset": lambda each: (_log_end(each) or 0) - 1,
+    "log_end": lambda each: each.leader_replica.log_end,
+    "last_offset": lambda each: log_end(each) - 1,
     "high_watermark": high_watermark,
     "last_stable_offset": lambda each: each.last_stable_offset,
     "records": _records,
-    "segments": lambda each: len(found.segments) if (found := _leading(each)) else None,
+    "segments": lambda each: None if each.is_offline else len(each.leader_replica.segments),
 }
 """The figures of a partition, such as {leader learn-first-0}."""
 
@@ -97,12 +86,8 @@ OF_COMMAND: Final[Mapping[str, Callable[[Counter[str]], Value]]] = {
 
 def fill_in(text: str, state: State, figures: Figures, output: Output) -> str:
     """The text with figures. A line is left out when one of its figures is not known."""
-    found = []
-    for line in text.strip().splitlines():
-        filled = _filled(line, state, figures, output, as_text)
-        if filled is not None:
-            found.append(filled)
-    return "\n".join(found)
+    lines = (_filled(line, state, figures, output, as_text) for line in text.strip().splitlines())
+    return "\n".join(line for line in lines if line is not None)
 
 
 def fill_in_command(command: str, state: State, figures: Figures) -> str | None:

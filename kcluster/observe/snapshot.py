@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from collections.abc import Sequence
 
 import msgspec
 
@@ -101,6 +102,12 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
             replica.broker not in self.isr and replica.broker not in self.adding
             for replica in self.replicas
         )
+
+    @property
+    def leader_replica(self) -> ReplicaStatus:
+        """The replica of the leader. Without a leader, it is one of which nothing is known."""
+        found = (replica for replica in self.replicas if replica.broker == self.leader)
+        return next(found, ReplicaStatus(NO_LEADER, "down"))
 
     @property
     def is_reassigning(self) -> bool:
@@ -356,13 +363,17 @@ def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterIma
             if isinstance(message, monitoring.Image) and payload
         ]
         if images:
-            offset, payload = max(images, key=lambda image: image[0])
-            image = ClusterImage()
-            for record in records.decode_all(payload[0]):
-                image.replay(record)
-            image.next_offset = offset
-            return image
+            return image_of(*max(images, key=lambda image: image[0]))
     return None
+
+
+def image_of(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
+    """The image that a message `monitoring.Image` carries."""
+    image = ClusterImage()
+    for record in records.decode_all(payload[0]):
+        image.replay(record)
+    image.next_offset = metadata_offset
+    return image
 
 
 def ask_broker_reports(

@@ -14,17 +14,15 @@ from __future__ import annotations
 
 import itertools
 import time
-from types import TracebackType
 from typing import NamedTuple
 
 import msgspec
 import zmq
 
-from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import EXIT_NOT_RUNNING
 from kcluster.model import COORDINATOR
-from kcluster.observe.snapshot import BrokerReport, ClusterSnapshot, Partitions, compose
+from kcluster.observe.snapshot import BrokerReport, ClusterSnapshot, Partitions, compose, image_of
 from kcluster.supervisor_client.control import ANSWERS, ClientContext, make_dealer, silent
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire import bus, monitoring
@@ -115,12 +113,7 @@ class Watch:
     def __enter__(self) -> Watch:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        at: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
@@ -144,9 +137,6 @@ class Watch:
         self._seen_s = now_s
         self._has_new_state = False
         events, self._events = self._events, []
-        return self._update(events)
-
-    def _update(self, events: list[ClusterEvent]) -> Update:
         assert self._description is not None
         snapshot = compose(self._description, self._image, self._reports, self._partitions)
         return Update(snapshot, events)
@@ -274,11 +264,7 @@ class Watch:
         known = self._image
         if known is not None and not is_controllers and known.next_offset > message.metadata_offset:
             return
-        image = ClusterImage()
-        for record in records.decode_all(payload[0]):
-            image.replay(record)
-        image.next_offset = message.metadata_offset
-        self._image = image
+        self._image = image_of(message.metadata_offset, payload)
 
     def _take_replicas(self, source: _Source, message: monitoring.Replicas) -> None:
         report = self._reports.get(source.state.id)
