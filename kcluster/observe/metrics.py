@@ -9,7 +9,10 @@ sample has a label with the broker's id.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate
+from operator import attrgetter
+from typing import Generic, TypeVar
 
 from prometheus_client.core import (
     CounterMetricFamily,
@@ -19,284 +22,226 @@ from prometheus_client.core import (
 )
 
 from kcluster.client_core.results import Group
-from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    PartitionStatus,
+)
 from kcluster.wire.apis import APIS
-from kcluster.wire.monitoring import REQUEST_BOUNDS_MS, Counters, RequestTimes
+from kcluster.wire.monitoring import REQUEST_BOUNDS_MS, Counters
 
-EVENTS = {
-    "IsrShrunk": (
-        "kafka_server_replicamanager_isrshrinks",
-        "Times that a replica was removed from an ISR",
-    ),
-    "IsrExpanded": (
-        "kafka_server_replicamanager_isrexpands",
-        "Times that a replica was added to an ISR",
-    ),
-    "Elected": (
-        "kafka_controller_controllerstats_leaderelections",
-        "Leader elections, including those that found no leader",
-    ),
-}
+T = TypeVar("T")
+Family = TypeVar("Family", GaugeMetricFamily, CounterMetricFamily)
+
+
+class _Subjects(Generic[T]):
+    """Brokers, partitions or the like. A metric has a sample for each of them, unless its `value`
+    is None for that one."""
+
+    def __init__(self, labels: str, subjects: Mapping[tuple[str | int, ...], T]) -> None:
+        """`labels` has the names of the labels, and each key of `subjects` their values."""
+        self._labels = labels.split()
+        self._subjects = [([*map(str, key)], subject) for key, subject in subjects.items()]
+
+    def gauge(self, name: str, text: str, value: Callable[[T], float | None]) -> Metric:
+        return self._filled(GaugeMetricFamily(name, text, labels=self._labels), value)
+
+    def counter(self, name: str, text: str, value: Callable[[T], float | None]) -> Metric:
+        return self._filled(CounterMetricFamily(name, text, labels=self._labels), value)
+
+    def _filled(self, family: Family, value: Callable[[T], float | None]) -> Family:
+        for labels, subject in self._subjects:
+            if (number := value(subject)) is not None:
+                family.add_metric(labels, float(number))
+        return family
 
 
 def families(snapshot: ClusterSnapshot, groups: Iterable[Group]) -> Iterator[Metric]:
     yield from _cluster(snapshot)
-    yield from _events(snapshot)
+    yield from _events(snapshot.events)
     yield from _processes(snapshot)
     yield from _brokers(snapshot)
-    yield from _topics(snapshot)
-    yield from _requests(snapshot)
-    yield from _throttled(snapshot)
-    yield from _replicas(snapshot)
-    yield from _groups(groups)
+    yield from _traffic({b.id: b.counters for b in snapshot.brokers if b.counters is not None})
+    yield from _partitions(snapshot.partitions)
+    yield from _replicas(snapshot.partitions)
+    yield from _groups(list(groups))
 
 
 def _cluster(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    partitions = snapshot.partitions
+    alive = sum(b.state == "running" and b.is_fenced is False for b in snapshot.brokers)
+    yield GaugeMetricFamily("kafka_brokers", "Brokers that run and are not fenced", alive)
+    offline = sum(partition.is_offline for partition in snapshot.partitions)
+    is_active = snapshot.coordinator.state == "running"
     for name, text, value in (
-        ("kafka_brokers", "Brokers that run and are not fenced", _alive(snapshot)),
-        (
-            "kafka_controller_kafkacontroller_activecontrollercount",
-            "1 while the coordinator runs",
-            snapshot.coordinator.state == "running",
-        ),
-        (
-            "kafka_controller_kafkacontroller_offlinepartitionscount",
-            "Partitions without a leader",
-            sum(partition.is_offline for partition in partitions),
-        ),
-        (
-            "kafka_controller_kafkacontroller_globalpartitioncount",
-            "Partitions of all topics",
-            len(partitions),
-        ),
-        ("kcluster_up_seconds", "Time since the supervisor started", snapshot.up_ms / 1000),
+        ("activecontrollercount", "1 while the coordinator runs", int(is_active)),
+        ("offlinepartitionscount", "Partitions without a leader", offline),
+        ("globalpartitioncount", "Partitions of all topics", len(snapshot.partitions)),
     ):
-        yield GaugeMetricFamily(name, text, value=float(value))
-    health = GaugeMetricFamily(
-        "kcluster_health", "1 for the current state of the cluster, 0 for others", labels=["health"]
+        yield GaugeMetricFamily(f"kafka_controller_kafkacontroller_{name}", text, value)
+    up_s = snapshot.up_ms / 1000
+    yield GaugeMetricFamily("kcluster_up_seconds", "Time since the supervisor started", up_s)
+    words = ("ok", "degraded", "unavailable")
+    yield _Subjects("health", {(word,): snapshot.health == word for word in words}).gauge(
+        "kcluster_health", "1 for the current state of the cluster, 0 for others", float
     )
-    for word in ("ok", "degraded", "unavailable"):
-        health.add_metric([word], float(snapshot.health == word))
-    yield health
 
 
-def _alive(snapshot: ClusterSnapshot) -> int:
-    return sum(b.state == "running" and b.is_fenced is False for b in snapshot.brokers)
-
-
-def _events(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    for event, (name, text) in EVENTS.items():
-        yield CounterMetricFamily(name, text, value=snapshot.events.get(event, 0))
-    every = CounterMetricFamily(
-        "kcluster_events", "Events since the supervisor started, by kind", labels=["event"]
+def _events(counts: Mapping[str, int]) -> Iterator[Metric]:
+    for event, name, text in (
+        ("IsrShrunk", "isrshrinks", "Times that a replica was removed from an ISR"),
+        ("IsrExpanded", "isrexpands", "Times that a replica was added to an ISR"),
+    ):
+        yield CounterMetricFamily(f"kafka_server_replicamanager_{name}", text, counts.get(event, 0))
+    yield CounterMetricFamily(
+        "kafka_controller_controllerstats_leaderelections",
+        "Leader elections, including those that found no leader",
+        counts.get("Elected", 0),
     )
-    for event, count in sorted(snapshot.events.items()):
-        every.add_metric([event], count)
-    yield every
+    events = _Subjects("event", {(event,): counts[event] for event in sorted(counts)})
+    yield events.counter("kcluster_events", "Events since the supervisor started, by kind", float)
 
 
 def _processes(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    up = GaugeMetricFamily("kcluster_process_up", "1 while the process runs", labels=["process"])
-    memory = GaugeMetricFamily(
-        "kcluster_process_resident_memory_bytes", "Resident memory", labels=["process"]
+    own = snapshot.supervisor
+    supervisor = CoordinatorStatus(own.pid, "running", "", rss=own.rss, cpu_ms=own.cpu_ms, starts=1)
+    statuses: dict[tuple[str | int, ...], CoordinatorStatus | BrokerStatus] = {
+        ("supervisor",): supervisor,
+        ("coordinator",): snapshot.coordinator,
+        **{(f"broker-{broker.id}",): broker for broker in snapshot.brokers},
+    }
+    processes = _Subjects("process", statuses)
+    yield processes.gauge(
+        "kcluster_process_up", "1 while the process runs", lambda each: each.state == "running"
     )
-    cpu = CounterMetricFamily(
+    yield processes.gauge(
+        "kcluster_process_resident_memory_bytes", "Resident memory", lambda each: each.rss or None
+    )
+    yield processes.counter(
         "kcluster_process_cpu_seconds",
         "User and system CPU time since the last start",
-        labels=["process"],
+        lambda each: each.cpu_ms / 1000 if each.rss else None,
     )
-    starts = CounterMetricFamily(
+    yield processes.counter(
         "kcluster_process_starts",
         "Times that the process was started since the supervisor started",
-        labels=["process"],
+        lambda each: each.starts,
     )
-    coordinator, supervisor = snapshot.coordinator, snapshot.supervisor
-    rows = [
-        ("supervisor", "running", supervisor.rss, supervisor.cpu_ms, 1),
-        ("coordinator", coordinator.state, coordinator.rss, coordinator.cpu_ms, coordinator.starts),
-        *((f"broker-{b.id}", b.state, b.rss, b.cpu_ms, b.starts) for b in snapshot.brokers),
-    ]
-    for name, state, rss, cpu_ms, started in rows:
-        up.add_metric([name], float(state == "running"))
-        starts.add_metric([name], started)
-        if rss:
-            memory.add_metric([name], rss)
-            cpu.add_metric([name], cpu_ms / 1000)
-    yield from (up, memory, cpu, starts)
 
 
 def _brokers(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    gauges = {
-        name: GaugeMetricFamily(f"kafka_{name}", text, labels=["broker"])
-        for name, text in (
-            ("server_replicamanager_leadercount", "Partitions that the broker leads"),
-            ("server_replicamanager_partitioncount", "Replicas on the broker"),
-            (
-                "server_replicamanager_underreplicatedpartitions",
-                "Partitions that the broker leads and that have fewer in-sync replicas than "
-                "assigned",
-            ),
-            (
-                "server_replicafetchermanager_maxlag",
-                "Largest number of records by which a replica on the broker is behind its leader",
-            ),
-            ("server_socketservermetrics_connection_count", "Open TCP connections of clients"),
-        )
-    }
+    gauge = _Subjects("broker", {(broker.id,): broker for broker in snapshot.brokers}).gauge
     under = [partition.leader for partition in snapshot.partitions if partition.is_under_replicated]
-    for broker in snapshot.brokers:
-        for name, value in (
-            ("server_replicamanager_leadercount", broker.leads),
-            ("server_replicamanager_partitioncount", broker.replicas),
-            ("server_replicamanager_underreplicatedpartitions", under.count(broker.id)),
-            ("server_replicafetchermanager_maxlag", broker.max_lag),
-            (
-                "server_socketservermetrics_connection_count",
-                broker.counters.connections if broker.counters else None,
-            ),
-        ):
-            if value is not None:
-                gauges[name].add_metric([str(broker.id)], value)
-    yield from gauges.values()
+    manager = "kafka_server_replicamanager"
+    yield gauge(f"{manager}_leadercount", "Partitions that the broker leads", lambda b: b.leads)
+    yield gauge(f"{manager}_partitioncount", "Replicas on the broker", lambda b: b.replicas)
+    yield gauge(
+        f"{manager}_underreplicatedpartitions",
+        "Partitions that the broker leads and that have fewer in-sync replicas than assigned",
+        lambda b: under.count(b.id),
+    )
+    yield gauge(
+        "kafka_server_replicafetchermanager_maxlag",
+        "Largest number of records by which a replica on the broker is behind its leader",
+        lambda b: b.max_lag,
+    )
+    yield gauge(
+        "kafka_server_socketservermetrics_connection_count",
+        "Open TCP connections of clients",
+        lambda b: b.counters.connections if b.counters else None,
+    )
 
 
-def _topics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
+def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
+    """`counters` has those of each broker that has answered."""
+    topics = _Subjects(
+        "broker topic",
+        {(id, name): c.topics[name] for id, c in counters.items() for name in sorted(c.topics)},
+    )
     for field, name, text in (
         ("bytes_in", "bytesin", "Bytes of record batches that clients wrote"),
         ("bytes_out", "bytesout", "Bytes of record batches that clients read"),
         ("records_in", "messagesin", "Records that clients wrote"),
     ):
-        family = CounterMetricFamily(
-            f"kafka_server_brokertopicmetrics_{name}", text, labels=["broker", "topic"]
-        )
-        for broker, counters in _counted(snapshot):
-            for topic, traffic in sorted(counters.topics.items()):
-                family.add_metric([str(broker.id), topic], getattr(traffic, field))
-        yield family
+        yield topics.counter(f"kafka_server_brokertopicmetrics_{name}", text, attrgetter(field))
+    yield _request_times(counters)
+    throttled = _Subjects("broker", {(id,): own.throttled for id, own in counters.items()})
+    yield throttled.counter(
+        "kcluster_throttled_requests",
+        "Answers with a throttle time, because the client was above a quota",
+        lambda each: each.requests,
+    )
+    yield throttled.counter(
+        "kcluster_throttle_seconds", "Sum of these throttle times", lambda t: t.total_ms / 1000
+    )
 
 
-def _requests(snapshot: ClusterSnapshot) -> Iterator[Metric]:
+def _request_times(counters: Mapping[int, Counters]) -> Metric:
     family = HistogramMetricFamily(
         "kafka_network_requestmetrics_totaltime_seconds",
         "Time from the last byte of a request over TCP to its answer, including time in purgatory",
         labels=["broker", "request"],
     )
-    for broker, counters in _counted(snapshot):
-        for times in counters.requests:
+    bounds = [*(str(bound_ms / 1000) for bound_ms in REQUEST_BOUNDS_MS), "+Inf"]
+    for id, own in counters.items():
+        for times in own.requests:
             name = APIS[times.api].name if times.api in APIS else str(times.api)
-            family.add_metric(
-                [str(broker.id), name], buckets=_cumulative(times), sum_value=times.total_us / 1e6
-            )
-    yield family
+            buckets = list(zip(bounds, accumulate(times.buckets), strict=True))
+            family.add_metric([str(id), name], buckets, times.total_us / 1e6)
+    return family
 
 
-def _throttled(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    requests = CounterMetricFamily(
-        "kcluster_throttled_requests",
-        "Answers with a throttle time, because the client was above a quota",
-        labels=["broker"],
-    )
-    waits = CounterMetricFamily(
-        "kcluster_throttle_seconds", "Sum of these throttle times", labels=["broker"]
-    )
-    for broker, counters in _counted(snapshot):
-        requests.add_metric([str(broker.id)], counters.throttled.requests)
-        waits.add_metric([str(broker.id)], counters.throttled.total_ms / 1000)
-    yield from (requests, waits)
-
-
-def _cumulative(times: RequestTimes) -> list[tuple[str, float]]:
-    buckets, count = [], 0
-    for bound_ms, within in zip((*REQUEST_BOUNDS_MS, None), times.buckets, strict=True):
-        count += within
-        buckets.append(("+Inf" if bound_ms is None else str(bound_ms / 1000), float(count)))
-    return buckets
-
-
-def _replicas(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    leader = GaugeMetricFamily(
-        "kafka_topic_partition_leader",
-        "Broker id of the leader, -1 for none",
-        labels=["topic", "partition"],
-    )
-    in_sync = GaugeMetricFamily(
-        "kafka_topic_partition_in_sync_replica", "Size of the ISR", labels=["topic", "partition"]
-    )
-    assigned = GaugeMetricFamily(
-        "kafka_topic_partition_replicas", "Replicas assigned", labels=["topic", "partition"]
-    )
-    unstable = GaugeMetricFamily(
+def _partitions(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
+    gauge = _Subjects("topic partition", {(p.topic, p.partition): p for p in partitions}).gauge
+    prefix = "kafka_topic_partition"
+    yield gauge(f"{prefix}_leader", "Broker id of the leader, -1 for none", lambda p: p.leader)
+    yield gauge(f"{prefix}_in_sync_replica", "Size of the ISR", lambda p: len(p.isr))
+    yield gauge(f"{prefix}_replicas", "Replicas assigned", lambda p: len(p.replicas))
+    yield gauge(
         "kafka_cluster_partition_laststableoffsetlag",
         "Number of records up to the high watermark that consumers with read_committed cannot read"
         " yet, because of an open transaction",
-        labels=["topic", "partition"],
+        _unstable_records,
     )
-    labels = ["broker", "topic", "partition"]
-    replica_gauges = {
-        "size": GaugeMetricFamily("kafka_log_log_size", "Size of the log in bytes", labels=labels),
-        "segments": GaugeMetricFamily(
-            "kafka_log_log_numlogsegments", "Number of segments", labels=labels
-        ),
-        "log_start": GaugeMetricFamily(
-            "kafka_log_log_logstartoffset", "First offset in the log", labels=labels
-        ),
-        "log_end": GaugeMetricFamily(
-            "kafka_log_log_logendoffset", "Offset of the next record", labels=labels
-        ),
-        "lag": GaugeMetricFamily(
-            "kafka_server_fetcherlagmetrics_consumerlag",
-            "Number of records by which this replica is behind its leader",
-            labels=labels,
-        ),
-    }
-    for partition in snapshot.partitions:
-        place = [partition.topic, str(partition.partition)]
-        leader.add_metric(place, partition.leader)
-        in_sync.add_metric(place, len(partition.isr))
-        assigned.add_metric(place, len(partition.replicas))
-        for replica in partition.replicas:
-            if replica.role == "leader" and partition.last_stable_offset is not None:
-                lag = (replica.high_watermark or 0) - partition.last_stable_offset
-                unstable.add_metric(place, lag)
-            values = {
-                "size": replica.size,
-                "segments": len(replica.segments) if replica.size is not None else None,
-                "log_start": replica.log_start,
-                "log_end": replica.log_end,
-                "lag": replica.lag,
-            }
-            for name, value in values.items():
-                if value is not None:
-                    replica_gauges[name].add_metric([str(replica.broker), *place], value)
-    yield from (leader, in_sync, assigned, unstable, *replica_gauges.values())
 
 
-def _groups(groups: Iterable[Group]) -> Iterator[Metric]:
-    labels = ["consumergroup", "topic", "partition"]
-    lag = GaugeMetricFamily(
+def _unstable_records(partition: PartitionStatus) -> int | None:
+    leader = partition.leader_replica
+    if leader.role != "leader" or partition.last_stable_offset is None:
+        return None
+    return (leader.high_watermark or 0) - partition.last_stable_offset
+
+
+def _replicas(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
+    gauge = _Subjects(
+        "broker topic partition",
+        {(r.broker, p.topic, p.partition): r for p in partitions for r in p.replicas},
+    ).gauge
+    yield gauge("kafka_log_log_size", "Size of the log in bytes", lambda r: r.size)
+    yield gauge(
+        "kafka_log_log_numlogsegments",
+        "Number of segments",
+        lambda r: None if r.size is None else len(r.segments),
+    )
+    yield gauge("kafka_log_log_logstartoffset", "First offset in the log", lambda r: r.log_start)
+    yield gauge("kafka_log_log_logendoffset", "Offset of the next record", lambda r: r.log_end)
+    yield gauge(
+        "kafka_server_fetcherlagmetrics_consumerlag",
+        "Number of records by which this replica is behind its leader",
+        lambda r: r.lag,
+    )
+
+
+def _groups(groups: Sequence[Group]) -> Iterator[Metric]:
+    gauge = _Subjects(
+        "consumergroup topic partition",
+        {(group.group, p.topic, p.partition): p for group in groups for p in group.partitions},
+    ).gauge
+    yield gauge(
         "kafka_consumergroup_lag",
         "Records of the partition after the committed offset",
-        labels=labels,
+        lambda p: p.lag,
     )
-    committed = GaugeMetricFamily(
-        "kafka_consumergroup_current_offset", "Committed offset", labels=labels
-    )
-    members = GaugeMetricFamily(
-        "kafka_consumergroup_members", "Members of each group", labels=["consumergroup"]
-    )
-    for group in groups:
-        members.add_metric([group.group], len(group.members))
-        for partition in group.partitions:
-            place = [group.group, partition.topic, str(partition.partition)]
-            if partition.lag is not None:
-                lag.add_metric(place, partition.lag)
-            if partition.committed is not None:
-                committed.add_metric(place, partition.committed)
-    yield from (lag, committed, members)
-
-
-def _counted(snapshot: ClusterSnapshot) -> Iterator[tuple[BrokerStatus, Counters]]:
-    for broker in snapshot.brokers:
-        if broker.counters is not None:
-            yield broker, broker.counters
+    yield gauge("kafka_consumergroup_current_offset", "Committed offset", lambda p: p.committed)
+    members = _Subjects("consumergroup", {(group.group,): group.members for group in groups})
+    yield members.gauge("kafka_consumergroup_members", "Members of each group", len)
