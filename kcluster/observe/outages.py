@@ -232,8 +232,7 @@ class Outages:
     def apply(self, event: ClusterEvent) -> None:
         self._first_ns = self._first_ns or event.monotonic_ns
         if event.topic:
-            if event.fields:
-                self._about_partition(event)
+            self._about_partition(event)
             return
         match trace := trace_of(event):
             case e.Signalled("SIGKILL"):
@@ -311,7 +310,7 @@ class Outages:
                 self._hit("failed", event)
                 return
             case e.Died() if outage is None or outage.kind not in ENDED:
-                if not is_commanded:  # otherwise the coordinator ends as well
+                if not is_commanded:  # a commanded end is followed by that of the coordinator
                     self._hit("failed", event)
                 return
             case e.Died() if outage and outage.victims[id].incarnation != event.incarnation:

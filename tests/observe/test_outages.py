@@ -103,6 +103,15 @@ def test_a_killed_broker_moves_leaders_stops_writes_and_returns() -> None:
     }  # fmt: skip
 
 
+def test_an_outage_does_not_wait_for_the_isr_of_a_deleted_topic() -> None:
+    cluster = Cluster()
+    cluster.journal.killed(0, 2)
+    cluster.removes(41, 2, "died")
+    cluster.journal.coordinator(500, t.TopicDeleted("orders"))
+    cluster.journal.coordinator(1_000, t.BrokerRegistered(2, 20, "crash"), t.BrokerUnfenced(2, 20))
+    assert cluster.lines == ["broker 2 killed: back after 1.0 s"]
+
+
 def test_a_paused_follower_leaves_the_isr_and_is_back_after_it_was_resumed() -> None:
     cluster = Cluster(partitions=1)
     cluster.journal.paused(0, 3)
