@@ -14,6 +14,7 @@ from kcluster.cli.options import (
     parse_partition,
     process_ids,
 )
+from kcluster.cli.parameters import argument, option, shared
 from kcluster.cli.recovery import recoveries_shown
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, TopicPartition, address_text
@@ -27,12 +28,10 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 
-Ids = Annotated[list[str] | None, typer.Argument(metavar="[ID]...", help="Broker ids.")]
-Coordinator = Annotated[
-    bool, typer.Option("--coordinator", help="Apply the command to the coordinator.")
-]
-All = Annotated[bool, typer.Option("--all", help="Apply the command to all brokers.")]
-Timeout = Annotated[str, typer.Option(metavar="TIME", help="Longest time to wait.")]
+Ids = Annotated[list[str] | None, argument("[ID]...", "Broker ids.")]
+Coordinator = Annotated[bool, shared("--coordinator", "Apply the command to the coordinator.")]
+All = Annotated[bool, shared("--all", "Apply the command to all brokers.")]
+Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait.")]
 
 
 def selected(
@@ -152,15 +151,10 @@ def pause_broker(
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
     coordinator: Coordinator = False,
-    followers_of: Annotated[
-        str | None,
-        typer.Option(
-            metavar="TOPIC-PARTITION", help="Pause the running followers of this partition."
-        ),
-    ] = None,
-    for_time: Annotated[
-        str | None, typer.Option("--for", metavar="TIME", help="Resume them after this time.")
-    ] = None,
+    followers_of: str | None = option(
+        "--followers-of TOPIC-PARTITION", "Pause the running followers of this partition."
+    ),
+    for_time: str | None = option("--for TIME", "Resume them after this time."),
 ) -> None:
     """Suspend brokers with SIGSTOP.
 
@@ -209,12 +203,9 @@ def resume_broker(
 @app.command(name="add-broker")
 def add_broker(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    rack: Annotated[
-        str | None,
-        typer.Option(
-            metavar="NAME", help="Rack of the new broker; by default the one with fewest brokers."
-        ),
-    ] = None,
+    rack: str | None = option(
+        "--rack NAME", "Rack of the new broker; by default the one with fewest brokers."
+    ),
     timeout: Timeout = "30s",
 ) -> None:
     """Add a broker to a running cluster.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -17,6 +17,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import argument, option
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 from kcluster.model import counted, time_text
@@ -36,11 +37,9 @@ So you need not wait until records, offsets or transactions expire.
 
 @app.command()
 def advance(
-    by: Annotated[str, typer.Argument(metavar="TIME", help="How far, such as 15m, 7d or 1w.")],
+    by: str = argument("TIME", "How far, such as 15m, 7d or 1w."),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    timeout: Annotated[
-        str, typer.Option(metavar="TIME", help="Longest time to wait for what is due.")
-    ] = "30s",
+    timeout: str = option("--timeout TIME", "Longest time to wait for what is due.", "30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Move the clock forward, and list what was due and has happened.

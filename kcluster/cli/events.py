@@ -8,12 +8,13 @@ import time
 from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Annotated, NamedTuple
+from typing import NamedTuple
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, process_ids
+from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import UsageError
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
@@ -55,42 +56,20 @@ class Filter(NamedTuple):
 
 @app.command()
 def events(
-    what: Annotated[
-        str | None,
-        typer.Argument(
-            metavar="[TOPIC[-PARTITION]]", help="Only events of this topic or partition."
-        ),
-    ] = None,
+    what: str | None = argument(
+        "[TOPIC[-PARTITION]]", "Only events of this topic or partition.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    follow: Annotated[
-        bool, typer.Option("-f", "--follow", help="Keep running, and print new events.")
-    ] = False,
-    lines: Annotated[
-        int,
-        typer.Option(
-            "-n", "--lines", min=0, metavar="N", help="How many of the newest events to print."
-        ),
-    ] = 50,
-    types: Annotated[
-        str | None,
-        typer.Option(
-            "--type", metavar="TYPE,...", help=f"Only events of these types: {', '.join(TYPES)}."
-        ),
-    ] = None,
-    broker: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="ID|coordinator",
-            help="Only events that this process reported, or that are about it.",
-        ),
-    ] = None,
-    since: Annotated[
-        str | None,
-        typer.Option(metavar="TIME", help="Only events of the last TIME, such as 10m or 2h."),
-    ] = None,
-    output_format: Annotated[
-        EventFormat, typer.Option("-o", "--output", help="Output format.")
-    ] = EventFormat.TABLE,
+    follow: bool = flag("-f, --follow", "Keep running, and print new events."),
+    lines: int = option("-n, --lines N", "How many of the newest events to print.", 50, min=0),
+    types: str | None = option(
+        "--type TYPE,...", f"Only events of these types: {', '.join(TYPES)}."
+    ),
+    broker: list[str] | None = option(
+        "--broker ID|coordinator", "Only events that this process reported, or that are about it."
+    ),
+    since: str | None = option("--since TIME", "Only events of the last TIME, such as 10m or 2h."),
+    output_format: EventFormat = option("-o, --output", "Output format.", EventFormat.TABLE),
 ) -> None:
     """Show what happened in a cluster.
 

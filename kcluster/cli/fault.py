@@ -20,6 +20,7 @@ from kcluster.cli.options import (
     milliseconds,
     process_ids,
 )
+from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
@@ -35,21 +36,15 @@ stopped. Several faults can be active at the same time.
     no_args_is_help=True,
 )
 
-Drop = Annotated[bool, typer.Option("--drop", help="Lose messages. This is the default.")]
-Delay = Annotated[
-    str | None, typer.Option(metavar="TIME", help="Deliver messages this much later.")
-]
+Drop = Annotated[bool, shared("--drop", "Lose messages. This is the default.")]
+Delay = Annotated[str | None, shared("--delay TIME", "Deliver messages this much later.")]
 Rate = Annotated[
-    str | None,
-    typer.Option(metavar="BYTES", help="Transfer at most this much per second, such as 100k."),
+    str | None, shared("--rate BYTES", "Transfer at most this much per second, such as 100k.")
 ]
 Share = Annotated[
-    str | None,
-    typer.Option(metavar="PERCENT", help="Affect only this share of the messages, such as 10%."),
+    str | None, shared("--share PERCENT", "Affect only this share of the messages, such as 10%.")
 ]
-ForTime = Annotated[
-    str | None, typer.Option("--for", metavar="TIME", help="End the fault after this time.")
-]
+ForTime = Annotated[str | None, shared("--for TIME", "End the fault after this time.")]
 
 
 @app.command()
@@ -84,29 +79,19 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 @app.command()
 def link(
-    between: Annotated[
-        str | None,
-        typer.Argument(
-            metavar="LINK",
-            help="The two sides, as broker ids: 1-2, 1,2/3, 1-coordinator or 1-all.",
-        ),
-    ] = None,
+    between: str | None = argument(
+        "LINK", "The two sides, as broker ids: 1-2, 1,2/3, 1-coordinator or 1-all.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    one_way: Annotated[
-        bool, typer.Option("--one-way", help="Affect only messages from the left to the right.")
-    ] = False,
+    one_way: bool = flag("--one-way", "Affect only messages from the left to the right."),
     drop: Drop = False,
     delay: Delay = None,
-    reorder: Annotated[
-        bool,
-        typer.Option(
-            "--reorder",
-            help="Delay each message by a random time up to --delay, so that later ones overtake"
-            " it.",
-        ),
-    ] = False,
+    reorder: bool = flag(
+        "--reorder",
+        "Delay each message by a random time up to --delay, so that later ones overtake it.",
+    ),
     rate: Rate = None,
-    repeat: Annotated[bool, typer.Option("--repeat", help="Deliver messages twice.")] = False,
+    repeat: bool = flag("--repeat", "Deliver messages twice."),
     share: Share = None,
     for_time: ForTime = None,
     output_format: OutputFormat = Format.TABLE,
@@ -152,15 +137,10 @@ def clients(
     drop: Drop = False,
     delay: Delay = None,
     rate: Rate = None,
-    close: Annotated[
-        bool, typer.Option("--close", help="Close connections in the middle of an answer.")
-    ] = False,
-    only: Annotated[
-        str,
-        typer.Option(
-            metavar="requests|answers", help="Affect only requests, or only their answers."
-        ),
-    ] = "",
+    close: bool = flag("--close", "Close connections in the middle of an answer."),
+    only: str = option(
+        "--only requests|answers", "Affect only requests, or only their answers.", default=""
+    ),
     share: Share = None,
     for_time: ForTime = None,
     output_format: OutputFormat = Format.TABLE,
@@ -194,44 +174,20 @@ def clients(
 def request(
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
-    api: Annotated[
-        str,
-        typer.Option(
-            "--api", metavar="NAME", help="Only requests of this API, such as Produce or JoinGroup."
-        ),
-    ] = "",
-    topic: Annotated[
-        str, typer.Option("--topic", metavar="NAME", help="Only requests for this topic.")
-    ] = "",
-    client_id: Annotated[
-        str | None,
-        typer.Option("--client-id", metavar="ID", help="Only requests of clients with this id."),
-    ] = None,
-    error: Annotated[
-        str,
-        typer.Option(
-            "--error", metavar="NAME", help="The error, such as NOT_LEADER_OR_FOLLOWER or 6."
-        ),
-    ] = "",
-    delay: Annotated[
-        str | None, typer.Option("--delay", metavar="TIME", help="Answer this much later.")
-    ] = None,
-    no_answer: Annotated[
-        bool, typer.Option("--no-answer", help="Never answer, so that the client has to give up.")
-    ] = False,
-    close: Annotated[
-        bool, typer.Option("--close", help="Close the connection in place of an answer.")
-    ] = False,
-    after: Annotated[
-        bool, typer.Option("--after", help="Let the request take effect first.")
-    ] = False,
-    first: Annotated[
-        int, typer.Option("--first", min=1, metavar="N", help="Begin with the N-th request.")
-    ] = 1,
-    times: Annotated[
-        int | None,
-        typer.Option("--times", min=1, metavar="N", help="End the fault after N requests."),
-    ] = None,
+    api: str = option(
+        "--api NAME", "Only requests of this API, such as Produce or JoinGroup.", default=""
+    ),
+    topic: str = option("--topic NAME", "Only requests for this topic.", default=""),
+    client_id: str | None = option("--client-id ID", "Only requests of clients with this id."),
+    error: str = option(
+        "--error NAME", "The error, such as NOT_LEADER_OR_FOLLOWER or 6.", default=""
+    ),
+    delay: str | None = option("--delay TIME", "Answer this much later."),
+    no_answer: bool = flag("--no-answer", "Never answer, so that the client has to give up."),
+    close: bool = flag("--close", "Close the connection in place of an answer."),
+    after: bool = flag("--after", "Let the request take effect first."),
+    first: int = option("--first N", "Begin with the N-th request.", 1, min=1),
+    times: int | None = option("--times N", "End the fault after N requests.", min=1),
     share: Share = None,
     for_time: ForTime = None,
     output_format: OutputFormat = Format.TABLE,
@@ -271,19 +227,14 @@ def disk(
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
     all: All = False,
-    full: Annotated[bool, typer.Option("--full", help="Leave no free space.")] = False,
-    slow: Annotated[
-        str | None,
-        typer.Option(metavar="TIME", help="Let each write and sync take this much longer."),
-    ] = None,
-    error: Annotated[
-        str,
-        typer.Option(metavar="NAME", help="Let each write and sync fail with this error: EIO."),
-    ] = "",
-    topic: Annotated[
-        str,
-        typer.Option(metavar="TOPIC[-PARTITION]", help="Affect only files of this topic."),
-    ] = "",
+    full: bool = flag("--full", "Leave no free space."),
+    slow: str | None = option("--slow TIME", "Let each write and sync take this much longer."),
+    error: str = option(
+        "--error NAME", "Let each write and sync fail with this error: EIO.", default=""
+    ),
+    topic: str = option(
+        "--topic TOPIC[-PARTITION]", "Affect only files of this topic.", default=""
+    ),
     for_time: ForTime = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:

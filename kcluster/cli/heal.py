@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 import typer
 
 from kcluster.cli import output
@@ -15,6 +13,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import argument
 from kcluster.cli.recovery import recoveries_shown
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import connect
@@ -26,10 +25,9 @@ app = typer.Typer()
 
 @app.command()
 def heal(
-    numbers: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[all|NUMBER]...", help="Numbers of faults; without any, all."),
-    ] = None,
+    numbers: list[str] | None = argument(
+        "[all|NUMBER]...", "Numbers of faults; without any, all.", default=None
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Timeout = "30s",
     output_format: OutputFormat = Format.TABLE,

@@ -10,7 +10,7 @@ import random
 import signal
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import typer
@@ -31,6 +31,7 @@ from kcluster.cli.options import (
     OutputFormat,
     milliseconds,
 )
+from kcluster.cli.parameters import flag, option
 from kcluster.cli.verdict import command_of, conclude
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, counted, output_id
@@ -61,69 +62,43 @@ def kill_broker(
     context: typer.Context,
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
-    random_one: Annotated[
-        bool, typer.Option("--random", help="Kill a running broker, chosen at random.")
-    ] = False,
-    leader_of: Annotated[
-        str | None,
-        typer.Option(metavar="TOPIC-PARTITION", help="Kill the broker that leads this partition."),
-    ] = None,
-    pause_followers: Annotated[
-        bool,
-        typer.Option(
-            "--pause-followers",
-            help="With --leader-of: pause the followers for a second before the kill, so that they"
-            " lack the newest records. With acks=1, these are lost.",
-        ),
-    ] = False,
+    random_one: bool = flag("--random", "Kill a running broker, chosen at random."),
+    leader_of: str | None = option(
+        "--leader-of TOPIC-PARTITION", "Kill the broker that leads this partition."
+    ),
+    pause_followers: bool = flag(
+        "--pause-followers",
+        "With --leader-of: pause the followers for a second before the kill, so that they"
+        " lack the newest records. With acks=1, these are lost.",
+    ),
     coordinator: Coordinator = False,
-    signal_name: Annotated[
-        str,
-        typer.Option(
-            "--signal",
-            metavar="KILL|TERM|INT",
-            help="Signal to send: KILL ends a broker at once, TERM and INT shut it down cleanly.",
-        ),
-    ] = "KILL",
-    power_loss: Annotated[
-        bool,
-        typer.Option(
-            "--power-loss",
-            help="Also lose what was not synced to disk, as when the power of its machine fails.",
-        ),
-    ] = False,
-    restart_after: Annotated[
-        str | None,
-        typer.Option(
-            metavar="TIME",
-            help="Start the process again this long after it has ended. Default: never, 1s with"
-            " --wait recovered, 3s with --pause-followers.",
-        ),
-    ] = None,
-    wait: Annotated[
-        str,
-        typer.Option(
-            metavar="none|detected|elected|recovered",
-            help="Wait for this step of the failover, and print the time of each step.",
-        ),
-    ] = "none",
+    signal_name: str = option(
+        "--signal KILL|TERM|INT",
+        "Signal to send: KILL ends a broker at once, TERM and INT shut it down cleanly.",
+        "KILL",
+    ),
+    power_loss: bool = flag(
+        "--power-loss",
+        "Also lose what was not synced to disk, as when the power of its machine fails.",
+    ),
+    restart_after: str | None = option(
+        "--restart-after TIME",
+        "Start the process again this long after it has ended. Default: never, 1s with"
+        " --wait recovered, 3s with --pause-followers.",
+    ),
+    wait: str = option(
+        "--wait none|detected|elected|recovered",
+        "Wait for this step of the failover, and print the time of each step.",
+        "none",
+    ),
     timeout: Timeout = "30s",
-    times: Annotated[int, typer.Option(min=1, metavar="N", help="Number of kills.")] = 1,
-    interval: Annotated[
-        str, typer.Option(metavar="TIME", help="Shortest time from one kill to the next.")
-    ] = "5s",
-    check: Annotated[
-        bool,
-        typer.Option(
-            "--check",
-            help="Write and read records during the kills, and report lost ones, as kcluster load"
-            " does.",
-        ),
-    ] = False,
-    seed: Annotated[
-        int | None,
-        typer.Option(metavar="SEED", help="Make --random choose the same brokers as before."),
-    ] = None,
+    times: int = option("--times N", "Number of kills.", 1, min=1),
+    interval: str = option("--interval TIME", "Shortest time from one kill to the next.", "5s"),
+    check: bool = flag(
+        "--check",
+        "Write and read records during the kills, and report lost ones, as kcluster load does.",
+    ),
+    seed: int | None = option("--seed SEED", "Make --random choose the same brokers as before."),
     output_format: OutputFormat = Format.TABLE,
 ) -> int:
     """Kill brokers or the coordinator.

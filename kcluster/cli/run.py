@@ -15,13 +15,14 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from types import FrameType
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.broker_settings import broker_settings
 from kcluster.cli.options import milliseconds, new_topic, rack_names, settings
+from kcluster.cli.parameters import argument, option
 from kcluster.cli.start_options import (
     FIRST_ID_MAX,
     Acls,
@@ -57,56 +58,35 @@ PASSED_ON = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signa
 
 @app.command(context_settings={"allow_interspersed_args": False})
 def run(
-    program: Annotated[
-        list[str], typer.Argument(metavar="COMMAND...", help="The program and its arguments.")
-    ],
-    brokers: Annotated[
-        int, typer.Option("-n", "--brokers", metavar="N", help="Number of brokers.", min=1, max=64)
-    ] = 3,
+    program: list[str] = argument("COMMAND...", "The program and its arguments."),
+    brokers: int = option("-n, --brokers N", "Number of brokers.", 3, min=1, max=64),
     topic: NewTopics = None,
-    env: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--env",
-            metavar="NAME",
-            help="Set this environment variable to the bootstrap addresses, too; can be repeated.",
-        ),
-    ] = None,
-    port: Annotated[
-        int | None,
-        typer.Option(
-            "-p",
-            "--port",
-            metavar="PORT",
-            help="Port of the first broker; the other brokers use the next ports. By default, free"
-            " ports are chosen.",
-            min=1,
-            max=65535,
-        ),
-    ] = None,
-    host: Annotated[
-        str | None,
-        typer.Option(metavar="ADDRESS,...", help="Addresses on which brokers listen (127.0.0.1)."),
-    ] = None,
+    env: list[str] | None = option(
+        "--env NAME",
+        "Set this environment variable to the bootstrap addresses, too; can be repeated.",
+    ),
+    port: int | None = option(
+        "-p, --port PORT",
+        "Port of the first broker; the other brokers use the next ports. By default, free"
+        " ports are chosen.",
+        min=1,
+        max=65535,
+    ),
+    host: str | None = option(
+        "--host ADDRESS,...", "Addresses on which brokers listen (127.0.0.1)."
+    ),
     advertise: AdvertisedHost = None,
-    first_id: Annotated[
-        int | None,
-        typer.Option(
-            "--first-id",
-            metavar="ID",
-            help="Id of the first broker (1 by default); the other brokers get the next ids.",
-            min=0,
-            max=FIRST_ID_MAX,
-        ),
-    ] = None,
+    first_id: int | None = option(
+        "--first-id ID",
+        "Id of the first broker (1 by default); the other brokers get the next ids.",
+        min=0,
+        max=FIRST_ID_MAX,
+    ),
     racks: Racks = None,
     tls: Tls = None,
     auth: Auth = None,
     acls: Acls = None,
-    name: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="Name of the cluster, instead of a generated one."),
-    ] = None,
+    name: str | None = option("--name NAME", "Name of the cluster, instead of a generated one."),
     timeout: StartTimeout = "30s",
     config: BrokerConfigs = None,
 ) -> int:

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from kcluster.cli import defaults
+from kcluster.cli.parameters import shared
 from kcluster.errors import UsageError
 
 FIRST_ID_MAX = 1_000_000_000
@@ -15,70 +16,54 @@ the other brokers."""
 
 AdvertisedHost = Annotated[
     str | None,
-    typer.Option(
-        metavar="NAME",
-        help="Host name that brokers give to clients, instead of the address to which the"
+    shared(
+        "--advertise NAME",
+        "Host name that brokers give to clients, instead of the address to which the"
         " client connected.",
     ),
 ]
 
 Racks = Annotated[
-    str | None,
-    typer.Option(
-        "--racks", metavar="A,B,...", help="Racks to which the brokers are assigned in turn."
-    ),
+    str | None, shared("--racks A,B,...", "Racks to which the brokers are assigned in turn.")
 ]
 
 NewTopics = Annotated[
     list[str] | None,
-    typer.Option(
-        "--topic",
-        metavar="NAME[:PARTITIONS[:REPLICAS]]",
-        help="Create this topic; can be repeated.",
-    ),
+    shared("--topic NAME[:PARTITIONS[:REPLICAS]]", "Create this topic; can be repeated."),
 ]
 
 StartTimeout = Annotated[
-    str,
-    typer.Option(metavar="TIME", help="Longest time to wait until the cluster has started."),
+    str, shared("--timeout TIME", "Longest time to wait until the cluster has started.")
 ]
 
 BrokerConfigs = Annotated[
     list[str] | None,
-    typer.Option(
-        "-X",
-        metavar="KEY=VALUE",
-        help="Set a broker config; can be repeated.",
-        callback=defaults.with_file,
-    ),
+    shared("-X KEY=VALUE", "Set a broker config; can be repeated.", callback=defaults.with_file),
 ]
 
 Tls = Annotated[
     bool | None,
-    typer.Option(
+    shared(
         "--tls/--no-tls",
-        help="Clients connect with TLS. The cluster makes a certificate.",
+        "Clients connect with TLS. The cluster makes a certificate.",
         show_default=False,
     ),
 ]
 
 Auth = Annotated[
     str | None,
-    typer.Option(
-        "--auth",
-        metavar="MECHANISM,...",
-        help="Clients have to sign in: scram, scram-sha-256, scram-sha-512, plain, oauthbearer.",
+    shared(
+        "--auth MECHANISM,...",
+        "Clients have to sign in: scram, scram-sha-256, scram-sha-512, plain, oauthbearer.",
     ),
 ]
 
-NoAuth = Annotated[bool, typer.Option("--no-auth", help="Clients need not sign in.")]
+NoAuth = Annotated[bool, shared("--no-auth", "Clients need not sign in.")]
 
 Acls = Annotated[
     bool | None,
-    typer.Option(
-        "--acls/--no-acls",
-        help="Clients may only do what an ACL allows their user.",
-        show_default=False,
+    shared(
+        "--acls/--no-acls", "Clients may only do what an ACL allows their user.", show_default=False
     ),
 ]
 

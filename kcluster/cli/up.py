@@ -13,7 +13,7 @@ import signal
 import sys
 import threading
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 
@@ -27,6 +27,7 @@ from kcluster.cli.options import (
     rack_names,
     settings,
 )
+from kcluster.cli.parameters import flag, option
 from kcluster.cli.recovery import RecoveryLine
 from kcluster.cli.start_options import (
     FIRST_ID_MAX,
@@ -56,136 +57,81 @@ SCREEN = "kcluster.tui.start"
 @app.command()
 def up(
     context: typer.Context,
-    brokers: Annotated[
-        int | None,
-        typer.Option(
-            "-n",
-            "--brokers",
-            metavar="N",
-            help="Number of brokers (new clusters have 3 by default).",
-            min=1,
-            max=BROKERS_MAX,
-        ),
-    ] = None,
+    brokers: int | None = option(
+        "-n, --brokers N",
+        "Number of brokers (new clusters have 3 by default).",
+        min=1,
+        max=BROKERS_MAX,
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    port: Annotated[
-        int | None,
-        typer.Option(
-            "-p",
-            "--port",
-            metavar="PORT",
-            help="Port of the first broker; the other brokers use the next ports.",
-            min=1,
-            max=65535,
-        ),
-    ] = None,
-    any_port: Annotated[
-        bool,
-        typer.Option("--any-port", help="Choose other ports when the cluster's ports are in use."),
-    ] = False,
-    first_id: Annotated[
-        int | None,
-        typer.Option(
-            "--first-id",
-            metavar="ID",
-            help="Id of the first broker of a new cluster (1 by default); the other brokers get"
-            " the next ids.",
-            min=0,
-            max=FIRST_ID_MAX,
-        ),
-    ] = None,
+    port: int | None = option(
+        "-p, --port PORT",
+        "Port of the first broker; the other brokers use the next ports.",
+        min=1,
+        max=65535,
+    ),
+    any_port: bool = flag("--any-port", "Choose other ports when the cluster's ports are in use."),
+    first_id: int | None = option(
+        "--first-id ID",
+        "Id of the first broker of a new cluster (1 by default); the other brokers get"
+        " the next ids.",
+        min=0,
+        max=FIRST_ID_MAX,
+    ),
     racks: Racks = None,
-    host: Annotated[
-        str | None,
-        typer.Option(
-            metavar="ADDRESS,...",
-            help="Addresses on which brokers listen (127.0.0.1 for a new cluster; 0.0.0.0 means"
-            " all IPv4 addresses).",
-        ),
-    ] = None,
-    containers: Annotated[
-        bool | None,
-        typer.Option(
-            "--containers/--no-containers",
-            help="Also listen on the network bridges of Docker and Podman, for clients in"
-            " containers.",
-            show_default=False,
-        ),
-    ] = None,
-    listen: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="ADDRESS:PORT=NAME",
-            help="Add a listener: the address and port of the first broker, and the host name that"
-            " its clients get.",
-        ),
-    ] = None,
+    host: str | None = option(
+        "--host ADDRESS,...",
+        "Addresses on which brokers listen (127.0.0.1 for a new cluster; 0.0.0.0 means"
+        " all IPv4 addresses).",
+    ),
+    containers: bool | None = option(
+        "--containers/--no-containers",
+        "Also listen on the network bridges of Docker and Podman, for clients in containers.",
+        show_default=False,
+    ),
+    listen: list[str] | None = option(
+        "--listen ADDRESS:PORT=NAME",
+        "Add a listener: the address and port of the first broker, and the host name that"
+        " its clients get.",
+    ),
     advertise: AdvertisedHost = None,
     tls: Tls = None,
     auth: Auth = None,
     no_auth: NoAuth = False,
     acls: Acls = None,
-    dir: Annotated[
-        Path | None, typer.Option("--dir", metavar="DIR", help="Directory for the cluster's data.")
-    ] = None,
-    detach: Annotated[
-        bool,
-        typer.Option(
-            "-d", "--detach", help="Run in the background; return when the cluster accepts writes."
-        ),
-    ] = False,
-    no_tui: Annotated[
-        bool, typer.Option("--no-tui", help="Stay in the foreground without opening the screen.")
-    ] = False,
-    restart: Annotated[
-        str | None,
-        typer.Option(
-            metavar="no|on-failure|always",
-            help="When to restart a server process that has ended (on-failure by default).",
-        ),
-    ] = None,
+    dir: Path | None = option("--dir DIR", "Directory for the cluster's data."),
+    detach: bool = flag(
+        "-d, --detach", "Run in the background; return when the cluster accepts writes."
+    ),
+    no_tui: bool = flag("--no-tui", "Stay in the foreground without opening the screen."),
+    restart: str | None = option(
+        "--restart no|on-failure|always",
+        "When to restart a server process that has ended (on-failure by default).",
+    ),
     timeout: StartTimeout = "30s",
-    fresh: Annotated[
-        bool, typer.Option("--fresh", help="Delete the cluster's existing data first.")
-    ] = False,
-    ephemeral: Annotated[
-        bool,
-        typer.Option(
-            "--ephemeral",
-            help="Keep the data in a temporary directory, and delete it when the cluster stops.",
-        ),
-    ] = False,
-    transport: Annotated[
-        str | None,
-        typer.Option(
-            metavar="ipc|tcp",
-            help="How the cluster's processes connect to each other: Unix sockets or TCP.",
-        ),
-    ] = None,
+    fresh: bool = flag("--fresh", "Delete the cluster's existing data first."),
+    ephemeral: bool = flag(
+        "--ephemeral",
+        "Keep the data in a temporary directory, and delete it when the cluster stops.",
+    ),
+    transport: str | None = option(
+        "--transport ipc|tcp",
+        "How the cluster's processes connect to each other: Unix sockets or TCP.",
+    ),
     topic: NewTopics = None,
-    metrics: Annotated[
-        int | None,
-        typer.Option(
-            min=0,
-            max=65535,
-            metavar="PORT",
-            help="Serve Prometheus metrics on this port while the cluster runs; 0 chooses a free"
-            " port.",
-        ),
-    ] = None,
+    metrics: int | None = option(
+        "--metrics PORT",
+        "Serve Prometheus metrics on this port while the cluster runs; 0 chooses a free port.",
+        min=0,
+        max=65535,
+    ),
     config: BrokerConfigs = None,
-    file: Annotated[
-        Path | None,
-        typer.Option(
-            "-f",
-            "--file",
-            metavar="FILE",
-            is_eager=True,
-            callback=defaults.take_file,
-            help="Read options from this file instead of ./kcluster.toml; see kcluster config"
-            " --help.",
-        ),
-    ] = None,
+    file: Path | None = option(
+        "-f, --file FILE",
+        "Read options from this file instead of ./kcluster.toml; see kcluster config --help.",
+        is_eager=True,
+        callback=defaults.take_file,
+    ),
 ) -> int:
     """Start a cluster and open its screen.
 

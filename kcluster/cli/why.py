@@ -5,12 +5,13 @@ from __future__ import annotations
 import enum
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, parse_partition
+from kcluster.cli.parameters import argument, option
 from kcluster.errors import EXIT_UNKNOWN, KclusterError, UsageError
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.observe.local_time import clock
@@ -33,17 +34,10 @@ class WhyFormat(enum.StrEnum):
 
 @app.command()
 def why(
-    partition: Annotated[
-        str, typer.Argument(metavar="TOPIC-PARTITION", help="The partition, for example orders-0.")
-    ],
+    partition: str = argument("TOPIC-PARTITION", "The partition, for example orders-0."),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    since: Annotated[
-        str | None,
-        typer.Option(metavar="TIME", help="Only changes of the last TIME, such as 10m or 2h."),
-    ] = None,
-    output_format: Annotated[
-        WhyFormat, typer.Option("-o", "--output", help="Output format.")
-    ] = WhyFormat.TABLE,
+    since: str | None = option("--since TIME", "Only changes of the last TIME, such as 10m or 2h."),
+    output_format: WhyFormat = option("-o, --output", "Output format.", WhyFormat.TABLE),
 ) -> None:
     """Explain how a partition got its leader and ISR.
 
