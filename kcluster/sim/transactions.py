@@ -54,6 +54,8 @@ class TransactionLoad:
         self._coordinators: dict[int, Coordinators] = {}
         """The true ones, by key type."""
         self._starts = 0
+        self._latest: dict[str, TransactionalProducer] = {}
+        """By transactional id."""
         self._expiration_ms = choice.choice(["4000", "604800000"])
         self._last_epoch = choice.choice([3, 10, transaction.LAST_EPOCH])
         self.plans = [
@@ -103,19 +105,23 @@ class TransactionLoad:
             client.run_task(self._commit_once(last, make_client))
 
     def _producer(
-        self, plan: TransactionPlan, make_client: Callable[[str], SimClient], *, has_rival: bool
+        self, plan: TransactionPlan, make_client: Callable[[str], SimClient]
     ) -> TransactionalProducer:
+        """A new producer. It and the previous one with its id may fence each other."""
+        if (before := self._latest.get(plan.id)) is not None:
+            before.has_rival = True
         self._starts += 1
         client = make_client(f"{plan.id}/{self._starts}")
-        return TransactionalProducer(
-            client, plan, self.owners, self._coordinators, has_rival=has_rival
+        self._latest[plan.id] = TransactionalProducer(
+            client, plan, self.owners, self._coordinators, has_rival=before is not None
         )
+        return self._latest[plan.id]
 
     def _commit_once(self, plan: TransactionPlan, make_client: Callable[[str], SimClient]) -> Task:
         """A late request of an earlier producer may fence the first one."""
         commits = 0
         while not commits:
-            producer = self._producer(plan, make_client, has_rival=True)
+            producer = self._producer(plan, make_client)
             yield from producer.task()
             commits = producer.commits
 
@@ -126,11 +132,8 @@ class TransactionLoad:
         make_client: Callable[[str], SimClient],
     ) -> Task:
         """Start one producer after another, until `client` is stopped."""
-        producer: TransactionalProducer | None = None
         while not client.is_stopped:
-            if producer is not None:
-                producer.has_rival = True
-            producer = self._producer(plan, make_client, has_rival=producer is not None)
+            producer = self._producer(plan, make_client)
             producer.client.run_task(producer.task())
             until_ms = client.cluster.now_ms + client.random.choice([300, 2_000, 6_000])
             while not (client.is_stopped or producer.is_over or client.cluster.now_ms > until_ms):
