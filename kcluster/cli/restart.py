@@ -66,7 +66,7 @@ def restart(
         begun = time.monotonic()
         if not rolling:
             with recoveries_shown(control):
-                control.command(c.Restart(chosen, timeout_ms), 2 * timeout_ms + 5_000)
+                control.command(c.Restart(chosen, timeout_ms))
             steps = [{"id": id} for id in chosen]
         else:
             _check_all_running(control, cluster)

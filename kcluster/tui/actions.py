@@ -11,6 +11,7 @@ from functools import partial
 from kcluster.command_hints import typed
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.model import COORDINATOR
+from kcluster.observe.event_traces import FaultSet, read_as
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -113,7 +114,7 @@ def heal(view: View, number: int | None = None) -> Action:
 def end_outage(view: View, outage: Outage) -> Action:
     """Heal the fault, or let the processes work again."""
     if outage.kind == "fault":
-        return heal(view, int(str(outage.begun.fields["fault"])))
+        return heal(view, read_as(outage.begun, FaultSet).fault)
     ids = sorted(outage.away)
     repairs: dict[str, ProcessCommand] = {"paused": c.Resume(ids), "silent": c.Restart(ids)}
     repair = repairs.get(outage.kind, c.Start(ids))
