@@ -202,6 +202,8 @@ func main() {
 		say("read after the "+what, read, err)
 	}
 
+	// The last Metadata of this client may name the killed broker as the controller.
+	admin.ListTopics(ctx, topic)
 	_, err = admin.DeleteTopic(ctx, topic)
 	say("delete topic", "ok", err)
 }
