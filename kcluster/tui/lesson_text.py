@@ -204,8 +204,8 @@ def _name(partition: PartitionStatus) -> str:
 
 def _readable(partition: PartitionStatus) -> str:
     """The number of records that consumers can read."""
-    leader = next((r for r in partition.replicas if r.broker == partition.leader), None)
-    if leader is None or leader.high_watermark is None:
+    leader = partition.leader_replica
+    if leader.high_watermark is None:
         return figures.NONE
     return f"{leader.high_watermark - (leader.log_start or 0):,}"
 
