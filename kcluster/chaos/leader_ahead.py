@@ -20,8 +20,8 @@ from kcluster.config import Settings
 from kcluster.core.traces import BecameLeader, IsrExpanded, Truncated
 from kcluster.errors import UsageError
 from kcluster.model import TopicPartition, counted
+from kcluster.observe.composing import read_image
 from kcluster.observe.event_traces import trace_of
-from kcluster.observe.snapshot import read_image
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire import control as c

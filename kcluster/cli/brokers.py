@@ -72,7 +72,7 @@ def partition_state(
 
     Raises UsageError when the partition does not exist (exit code 4).
     """
-    from kcluster.observe.snapshot import read_image
+    from kcluster.observe.composing import read_image
 
     tp = parse_partition(text, example)
     image = read_image(servers, control.states())

@@ -28,7 +28,7 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.recovery import recoveries_shown
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNHEALTHY, UsageError
-from kcluster.observe.snapshot import read_image
+from kcluster.observe.composing import read_image
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire import control as c

@@ -14,7 +14,8 @@ from kcluster.chaos.faults import effect_ms
 from kcluster.cli.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
 from kcluster.errors import UsageError
 from kcluster.interpreter import command, environment
-from kcluster.observe.snapshot import ClusterSnapshot, ask_snapshot
+from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import last_events
 from kcluster.processes.workdir import locate
 from kcluster.supervisor_client.control import BusClient

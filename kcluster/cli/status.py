@@ -19,15 +19,10 @@ from kcluster.cli.parameters import flag, option
 from kcluster.command_hints import typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, address_text, counted, time_text
+from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
-from kcluster.observe.snapshot import (
-    BrokerStatus,
-    ClusterSnapshot,
-    PartitionStatus,
-    ReplicaStatus,
-    ask_snapshot,
-)
+from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.observe.watch import watch as watch_cluster
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect

@@ -170,7 +170,7 @@ class _Described(NamedTuple):
 def _with_sizes(cluster: str, name: str) -> _Described:
     """Partitions of a topic of a kcluster cluster. Its brokers report the sizes of the logs too."""
     from kcluster.cli.status import partition_rows
-    from kcluster.observe.snapshot import ask_snapshot
+    from kcluster.observe.composing import ask_snapshot
 
     with any_of(cluster) as (_, control, servers):
         found = [p for p in ask_snapshot(control, servers).partitions if p.topic == name]

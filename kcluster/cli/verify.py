@@ -62,7 +62,7 @@ def check(cluster: str) -> Report:
 
 def _target(name: str) -> Cluster:
     from kcluster.files import verify as checking
-    from kcluster.observe.snapshot import ask_broker_reports, read_image
+    from kcluster.observe.composing import ask_broker_reports, read_image
     from kcluster.supervisor_client.control import BusClient
     from kcluster.supervisor_client.find import connect
 

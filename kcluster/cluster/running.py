@@ -16,7 +16,8 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
 from kcluster.forks import OfOneProcess, see_fork
 from kcluster.observe.clients import connected_clients
-from kcluster.observe.snapshot import ClusterSnapshot, ask_snapshot, read_image
+from kcluster.observe.composing import ask_snapshot, read_image
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import ClusterFile, read_cluster, security_dir

@@ -1,6 +1,7 @@
 """The state of a running cluster, and what has happened in it.
 
 snapshot         the state of all brokers and partitions as one value
+composing        makes a snapshot from what the processes report
 watch            the same, kept up to date by what the processes send
 clients          which Kafka clients are connected to each broker
 problems         what is wrong with a cluster, in words

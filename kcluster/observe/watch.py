@@ -22,7 +22,8 @@ import zmq
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import EXIT_NOT_RUNNING
 from kcluster.model import COORDINATOR
-from kcluster.observe.snapshot import BrokerReport, ClusterSnapshot, Partitions, compose, image_of
+from kcluster.observe.composing import BrokerReport, Partitions, compose, image_of
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import ANSWERS, ClientContext, make_dealer, silent
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire import bus, monitoring

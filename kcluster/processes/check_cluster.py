@@ -10,7 +10,8 @@ from pathlib import Path
 
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, counted
-from kcluster.observe.snapshot import ClusterSnapshot, ask_snapshot
+from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes import certificates
 from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
 from kcluster.processes.listeners import broker_port_problem, check_hosts

@@ -14,7 +14,8 @@ import msgspec
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.model import TopicPartition
-from kcluster.observe.snapshot import ClusterSnapshot, ask_broker_reports, compose, read_image
+from kcluster.observe.composing import ask_broker_reports, compose, read_image
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.reassignment.plan import Move, throttled
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.requests import any_broker

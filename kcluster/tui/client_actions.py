@@ -27,7 +27,7 @@ def client_action(
     """The arguments of the command are as for `command_line`."""
 
     def act(_: ControlClient) -> object:
-        with Admin(cluster=view.name, timeout_ms=TIMEOUT_MS) as admin:
+        with view.admin(TIMEOUT_MS) as admin:
             return carry_out(admin)
 
     return Action(command_line(view, command, arguments, after=after), -1, doing, done, act)

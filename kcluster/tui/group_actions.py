@@ -114,7 +114,7 @@ def _look_up(
     deleted = group.course.deleted
 
     def look_up() -> dict[TopicPartition, int]:
-        with Admin(cluster=host.view.name, timeout_ms=GROUPS_MS) as admin:
+        with host.view.admin(GROUPS_MS) as admin:
             return new_offsets(admin, partitions, committed, target.to)
 
     def show(new: Mapping[TopicPartition, int]) -> None:

@@ -187,7 +187,7 @@ def trim(host: Host, topic: TopicFigures) -> None:
         wanted = [TopicPartition(topic.name, each) for each in ([int(index)] if index else known)]
 
         def look_up() -> dict[TopicPartition, int]:
-            with Admin(cluster=host.view.name, timeout_ms=TIMEOUT_MS) as admin:
+            with host.view.admin(TIMEOUT_MS) as admin:
                 return first_kept(admin, wanted, kept)
 
         name = f"{topic.name}-{index}" if index else topic.name

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import count
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from kcluster.model import COORDINATOR, process_meant
 from kcluster.observe.outages import Outages
@@ -26,6 +26,10 @@ from kcluster.tui.lines import Line, clean
 from kcluster.tui.load_figures import LoadState, OtherLoads
 from kcluster.tui.symbols import UNICODE, Symbols
 from kcluster.wire.events import ClusterEvent
+
+if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
+    from kcluster.client.connect import Target
 
 EVENTS_MAX = 2_000
 DONE_MAX = 200
@@ -76,6 +80,9 @@ class View:
     symbols: Symbols = UNICODE
     is_read_only: bool = False
     palette: Palette = EITHER
+    external: Target | None = None
+    """The address of a cluster that is known only through Kafka's requests, and how to sign in
+    there. None for the local cluster with this `name`."""
     snapshot: ClusterSnapshot | None = None
     problem: str = ""
     """Why there are no updates; empty while they arrive."""
@@ -102,6 +109,25 @@ class View:
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
     _seq: count[int] = field(default_factory=lambda: count(-2, -1))
+
+    @property
+    def is_external(self) -> bool:
+        return self.external is not None
+
+    @property
+    def target(self) -> Target:
+        """What the clients of the screen connect to."""
+        from kcluster.client.connect import Target  # noqa: PLC0415 - the start needs no client
+
+        return self.external or Target(cluster=self.name)
+
+    def admin(self, timeout_ms: int | None = None) -> Admin:
+        """Connect to the cluster. The caller closes the client."""
+        from kcluster.client.admin import Admin  # noqa: PLC0415 - as above
+        from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
+
+        to, timeout_ms = self.target, timeout_ms or OPERATION_MS
+        return Admin(to.where, cluster=to.cluster, security=to.security, timeout_ms=timeout_ms)
 
     # --- updates --------------------------------------------------------------------------
 

@@ -17,7 +17,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.observe.snapshot import ClusterSnapshot, ask_snapshot
+from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.launch import MODULE, Launch
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect

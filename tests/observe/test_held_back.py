@@ -7,9 +7,10 @@ import time
 import msgspec
 
 from kcluster.core.metadata import records
+from kcluster.observe.composing import BrokerReport, compose
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.held_back_texts import held_back_texts
-from kcluster.observe.snapshot import BrokerReport, ClusterSnapshot, compose
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.wire.monitoring import CoordinatedTransaction, OldestTransaction, ReplicaState
 from tests.observe.test_shortages import described, image_of
 

@@ -7,8 +7,8 @@ import pytest
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.model import COORDINATOR
+from kcluster.observe.composing import BrokerReport, compose
 from kcluster.observe.shortages import shortage_texts
-from kcluster.observe.snapshot import BrokerReport, compose
 from kcluster.wire import control as c
 from kcluster.wire.bus import ProcessState
 from kcluster.wire.monitoring import Counters, Shortage, Traffic

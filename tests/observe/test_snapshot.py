@@ -10,8 +10,9 @@ import pytest
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated, TopicDeleted
 from kcluster.errors import UsageError
+from kcluster.observe.composing import BrokerReport, Partitions, _replica, compose
 from kcluster.observe.held_back import UNREPORTED_MS
-from kcluster.observe.snapshot import BrokerReport, Partitions, PartitionStatus, _replica, compose
+from kcluster.observe.snapshot import PartitionStatus
 from kcluster.wire import bus
 from kcluster.wire import control as c
 from kcluster.wire.monitoring import OldestTransaction, Replicas, ReplicaState

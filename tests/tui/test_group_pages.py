@@ -230,7 +230,7 @@ def test_a_reset_is_computed_shown_and_asked_for_before_it_happens(
     done: list[str] = []
     monkeypatch.setattr(Top, "work", work)
     monkeypatch.setattr(Top, "do", lambda self, action: done.append(action.command))
-    monkeypatch.setattr(group_actions, "Admin", lambda **_: contextlib.nullcontext())
+    monkeypatch.setattr("kcluster.tui.view.View.admin", lambda *_: contextlib.nullcontext())
     monkeypatch.setattr(group_actions, "new_offsets", compute)
     choose = [*"/archive", "enter", "enter", "down", "m"]
     app = after([*choose, "s"])

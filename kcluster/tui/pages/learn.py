@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import ClassVar, Final
 
-from kcluster.client.admin import GROUPS_MS, Admin
+from kcluster.client.admin import GROUPS_MS
 from kcluster.client_core.results import Group
 from kcluster.learn import progress
 from kcluster.learn.commands import Commands
@@ -347,7 +347,7 @@ class Learn(ListPage[Read]):
         self._done = new[0] if new else self._done
 
     def _describe_groups(self) -> list[Group]:
-        with Admin(cluster=self.view.name, timeout_ms=GROUPS_MS) as admin:
+        with self.view.admin(GROUPS_MS) as admin:
             return admin.describe_groups()
 
     def _take_groups(self, groups: list[Group]) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from kcluster.client.admin import Admin
 from kcluster.client_core.places import Consumed
 from kcluster.command_hints import typed
 from kcluster.files.record_json import json_line
@@ -151,7 +150,7 @@ def fetch_whole(host: Host, topic: str, seen: Seen, then: Callable[[Seen], objec
     wanted = Range(seen.partition, partition.leader, seen.offset, seen.offset + 1, 0, 1)
 
     def read() -> Seen | None:
-        with Admin(cluster=host.view.name) as admin:
+        with host.view.admin() as admin:
             [part] = admin.do(read_ranges(topic, [wanted], is_whole=True), READ_MS)
         return part.rows[0] if part.rows else None
 

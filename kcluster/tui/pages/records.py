@@ -149,7 +149,7 @@ class Records(ListPage[Seen]):
     def _admin(self) -> Admin:
         own = self._of_thread
         if not hasattr(own, "admin"):
-            own.admin = Admin(cluster=self.view.name)
+            own.admin = self.view.admin()
         admin: Admin = own.admin
         return admin
 
@@ -317,7 +317,7 @@ class Records(ListPage[Seen]):
             wanted = [TopicPartition(self._topic, index) for index in logs]
 
             def look_up() -> dict[int, int]:
-                with Admin(cluster=self.view.name, timeout_ms=READ_MS) as admin:
+                with self.view.admin(READ_MS) as admin:
                     found = admin.offsets(wanted, to.value)
                 return {tp.partition: each.offset for tp, each in found.items()}
 

@@ -112,7 +112,7 @@ class Topics(ListPage[TopicFigures]):
         if plain is None:
             return {}
         if self._admin is None:
-            self._admin = Admin(cluster=self.view.name, timeout_ms=DEFAULTS_MS)
+            self._admin = self.view.admin(DEFAULTS_MS)
         return {each.name: each.value for each in self._admin.configs(plain) if each.value}
 
     def fetched(self, found: Mapping[str, str]) -> None:

@@ -49,8 +49,7 @@ class Screen:
             def configs(self, name: str) -> list[Config]:
                 return [Config("retention.ms", "86400000", "start", False, False, None)]
 
-        for module in ("pages.topics", "pages.records", "pages.record", "topic_actions"):
-            monkeypatch.setattr(f"kcluster.tui.{module}.Admin", MadeUpAdmin)
+        monkeypatch.setattr("kcluster.client.admin.Admin", MadeUpAdmin)
 
         def carry_out(name: str, action: Any, ended: Callable[[str, str], object]) -> None:
             self.commands.append(action.command)
