@@ -38,9 +38,9 @@ WITHOUT_CLUSTER = frozenset(
 )
 """Commands without the option -c; of groups, those in which not every command has it."""
 
-WITH_BOOTSTRAP = frozenset(
-    {"topic", "group", "groups", "transaction", "acl", "produce", "consume", "load"}
-)
+WITH_BOOTSTRAP = frozenset({
+    "top", "topic", "group", "groups", "transaction", "acl", "produce", "consume", "load",
+})  # fmt: skip
 """Commands with the option -b; of groups, those in which every command has it."""
 
 _COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
@@ -52,11 +52,14 @@ _target: tuple[str, ...] = ()
 """The options -c or -b of this command line."""
 _login: tuple[str, ...] = ()
 """The options of LOGIN of this command line, with their values."""
+_is_saved = False
+"""Whether -c has the saved name of a cluster that kcluster does not run."""
 
 
 def remember(arguments: Sequence[str]) -> None:
     """Store which cluster the command line names, so that hints name the same one."""
-    global _target, _login  # noqa: PLW0603 - one command line for each process
+    global _target, _login, _is_saved  # noqa: PLW0603 - one command line for each process
+    _is_saved = False
     _target = _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster")
     _login = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
@@ -64,6 +67,16 @@ def remember(arguments: Sequence[str]) -> None:
         if word.partition("=")[0] in LOGIN:
             has_value = word != "--tls" and "=" not in word
             _login += tuple(arguments[place : place + 1 + has_value])
+
+
+def remember_saved() -> None:
+    """Store that the name of the cluster is a saved one."""
+    global _is_saved  # noqa: PLW0603 - as above
+    _is_saved = True
+
+
+def is_saved() -> bool:
+    return _is_saved
 
 
 def target() -> tuple[str, ...]:
@@ -75,7 +88,7 @@ def is_local() -> bool:
     """Whether this command line names a cluster of this machine. A properties file has the address
     of another one."""
     has_file = any(word.startswith("--client-config") for word in _login)
-    return _target[:1] == ("-c",) or not (_target or has_file)
+    return not _is_saved and (_target[:1] == ("-c",) or not (_target or has_file))
 
 
 def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:

@@ -146,6 +146,9 @@ def _target(text: str) -> Target:
     """The cluster with this name, or at this address."""
     if ":" in text:
         return _at(text)
+    if (saved := login.saved_target(text)) is not None:
+        assert not isinstance(saved.security, str)
+        return Target(text, parse_bootstrap(str(saved.where)), saved.security)
     bootstrap, security = local_login(text)
     return Target(text, parse_bootstrap(bootstrap), security)
 

@@ -26,12 +26,15 @@ from kcluster.supervisor_client.find import (
     data_home,
     holder,
     is_data_missing,
+    is_saved,
     list_clusters,
     list_recorded,
     locate,
     read_cluster,
     recorded_cluster,
+    saved_file,
 )
+from kcluster.supervisor_client.saved import read_saved, saved_names
 from kcluster.wire import control as c
 from kcluster.world import process_table
 
@@ -150,7 +153,8 @@ def forget(
 ) -> None:
     """Remove a cluster from the list, and keep its data.
 
-    Use it for a cluster that was started with --dir, when its directory has been moved or deleted.
+    Use it for a cluster that was started with --dir, when its directory has been moved or deleted,
+    and for a name that --save has given.
 
     \b
     kcluster forget -c dev
@@ -163,6 +167,10 @@ def forget(
             forget_link(name)
         if not names:
             output.note("no directory of a cluster is missing")
+        return
+    if is_saved(cluster):
+        saved_file(cluster).unlink()
+        output.tick(f"cluster {cluster} is no longer listed")
         return
     directory = locate(cluster)
     if not is_data_missing(cluster):
@@ -188,7 +196,7 @@ def forget(
 
 @app.command()
 def ls(output_format: OutputFormat = Format.TABLE) -> None:
-    """List your clusters on this machine.
+    """List your clusters, and the saved names of others.
 
     \b
     kcluster ls -o json
@@ -222,12 +230,21 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
                 "directory": str(directory),
             }
         )
+    saved = {}
+    for name in saved_names():
+        try:
+            if (found := read_saved(name)) is not None:
+                saved[name] = found.bootstrap
+        except UsageError as damaged:
+            problems.append(damaged)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "clusters": rows})
-    elif rows:
+        others = [{"name": name, "bootstrap": address} for name, address in saved.items()]
+        output.json({"schema": 1, "clusters": rows, "saved": others})
+    elif rows or saved:
         output.table(
             ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"],
-            [list(row.values()) for row in rows],
+            [list(row.values()) for row in rows]
+            + [[name, "saved", None, address, None] for name, address in saved.items()],
             numbers=["BROKERS"],
         )
     else:

@@ -150,7 +150,9 @@ def _cluster(before: Sequence[str]) -> str:
 
 def _clusters() -> Candidates:
     from kcluster.supervisor_client.find import has_cluster, holder, list_recorded
+    from kcluster.supervisor_client.saved import saved_names
 
+    yield from ((name, "saved") for name in saved_names())
     for name, directory in list_recorded():
         if not has_cluster(directory):
             yield name, "its directory is missing"

@@ -11,7 +11,7 @@ from kcluster.cli.options import DEFAULT_CLUSTER
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.client_core.results import Topic
-from kcluster.command_hints import is_local
+from kcluster.command_hints import is_local, is_saved
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition, by_topic, counted, deleted_unread
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -50,7 +50,7 @@ def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
 def where(cluster: str, bootstrap: str | None) -> str:
     """The options that a hint has to repeat so that its command uses the same cluster, such as
     " -c NAME". Empty for the default cluster."""
-    if bootstrap is not None:
+    if bootstrap is not None and not is_saved():
         return f" -b {bootstrap}"
     return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
 
@@ -86,9 +86,7 @@ def groups_of(
             raise UsageError(
                 f"the request about {subject} failed",
                 f"{error.code.name}: {error}" if str(error) != error.code.name else str(error),
-                f"kcluster status -c {cluster}"
-                if bootstrap is None
-                else f"kcluster topic ls -b {bootstrap}",
+                f"kcluster status{where(cluster, bootstrap) or f' -c {cluster}'}",
                 EXIT_TIMED_OUT if error.code is ErrorCode.REQUEST_TIMED_OUT else 1,
             ) from None
 

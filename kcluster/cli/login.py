@@ -1,11 +1,13 @@
 """How a command connects to brokers: with the options --tls, --ca, --user, --password-file and
 --client-config, which each command with --bootstrap has.
 
-Their callbacks store the values here, since one process runs one command.
+Their callbacks store the values here, since one process runs one command. A saved name, as in
+`-c prod`, stands for an address together with such values.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,6 +28,18 @@ def _note(param: typer.CallbackParam, value: Any) -> None:
     _given.pop(str(param.name), None)
     if value:
         _given[str(param.name)] = value
+
+
+def address(context: typer.Context, bootstrap: str | None) -> str | None:
+    """Callback of --bootstrap: without that option, the address that is saved under the name of -c,
+    if there is one."""
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(context.params["cluster"]) if bootstrap is None else None
+    if saved is None:
+        return bootstrap
+    command_hints.remember_saved()
+    return saved.bootstrap
 
 
 def options(
@@ -54,16 +68,82 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     """The brokers at `bootstrap`, or those of `cluster` if that is None, with the given options.
 
     Raises UsageError when these do not go together, or a file cannot be read."""
+    return _target(cluster, bootstrap, _values(cluster))
+
+
+def external(cluster: str, bootstrap: str | None) -> Target | None:
+    """Like `target`, but None when the command line means the local cluster `cluster`."""
+    return None if bootstrap is None and command_hints.is_local() else target(cluster, bootstrap)
+
+
+def saved_target(name: str) -> Target | None:
+    """The cluster that is saved under this name, with its own sign-in. None for other names."""
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(name)
+    return None if saved is None else _target(name, saved.bootstrap, _saved_values(name))
+
+
+def save(name: str, cluster: str, to: Target | None) -> None:
+    """Save `to`, the result of `external`, under a name, if it can be reached."""
+    import msgspec
+
+    from kcluster.cli import output
+    from kcluster.processes.small_files import replace_file
+    from kcluster.supervisor_client import find, saved
+
+    if to is None:
+        why = "a cluster of this machine has a name already"
+        raise UsageError("--save needs --bootstrap", why, f"-b HOST:PORT --save {name}", EXIT_USAGE)
+    if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
+        why = "it is that of a cluster of this machine, or the default one"
+        raise UsageError(f"the name {name} is taken", why, "kcluster ls", EXIT_USAGE)
+    to.reach().close()
+    values = _values(cluster)
+    for key in values.keys() & {"ca", "password_file", "client_config"}:
+        if not (path := Path(values[key]).expanduser().absolute()).is_file():
+            why = f"a saved name remembers where a file is, and {values[key]} is no regular file"
+            raise UsageError(f"--{key.replace('_', '-')} cannot be saved", why, "", EXIT_USAGE)
+        values[key] = str(path)
+    file = find.saved_file(name)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    replace_file(file, msgspec.json.encode(saved.SavedCluster(str(to.where), **values)))
+    output.tick(f"-c {name} means the Kafka cluster at {to.where} from now on")
+
+
+def _values(cluster: str) -> dict[str, Any]:
+    """The values of the options. Those of the command line override those that are saved."""
+    if not command_hints.is_saved() or "client_config" in _given:
+        return dict(_given)
+    saved = _saved_values(cluster)
+    if _given:
+        saved.pop("client_config", None)
+    if "user" in _given:
+        saved.pop("password_file", None)
+    return saved | _given
+
+
+def _saved_values(name: str) -> dict[str, Any]:
+    import msgspec
+
+    from kcluster.supervisor_client.saved import read_saved
+
+    values: dict[str, Any] = msgspec.to_builtins(read_saved(name))
+    del values["bootstrap"]
+    return values
+
+
+def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
     from kcluster.client.connect import Target
 
-    if not _given:
+    if not given:
         return Target(bootstrap) if bootstrap is not None else Target(cluster=cluster)
-    if "client_config" in _given:
-        return _from_file(cluster, bootstrap)
+    if "client_config" in given:
+        return _from_file(cluster, bootstrap, given)
     from kcluster.client.security import ClientSecurity
 
-    user, password = _given.get("user", ""), _password()
-    has_tls, ca = "tls" in _given, _given.get("ca", "")
+    user, password = given.get("user", ""), _password(given)
+    has_tls, ca = "tls" in given, given.get("ca", "")
     if bootstrap is None:
         from dataclasses import replace
 
@@ -83,20 +163,20 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     return Target(bootstrap, security=security)
 
 
-def _from_file(cluster: str, bootstrap: str | None) -> Target:
+def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
     from kcluster.cli import waiting
     from kcluster.client import properties
     from kcluster.client.connect import Target
 
-    if len(_given) > 1:
-        other = next(name for name in _given if name != "client_config").replace("_", "-")
+    if len(given) > 1:
+        other = next(name for name in given if name != "client_config").replace("_", "-")
         raise UsageError(
             f"--{other} cannot be used with --client-config",
             "the file has all settings of security",
             "",
             EXIT_USAGE,
         )
-    file = _given["client_config"]
+    file = given["client_config"]
     with waiting.shown():
         address, security = properties.read(Path(file))
     if bootstrap is None and command_hints.target()[:1] != ("-c",):
@@ -121,12 +201,12 @@ def _local(cluster: str, file: str) -> str:
         ) from None
 
 
-def _password() -> str:
+def _password(given: Mapping[str, Any]) -> str:
     """The first line of --password-file; "" without that option."""
-    path = _given.get("password_file")
+    path = given.get("password_file")
     if path is None:
         return ""
-    if "user" not in _given:
+    if "user" not in given:
         raise UsageError(
             "--password-file needs --user", "a password belongs to a user", "--user NAME",
             EXIT_USAGE,

@@ -7,6 +7,7 @@ import enum
 from collections.abc import Container
 from typing import Annotated
 
+from kcluster.cli import login
 from kcluster.cli.numbers import milliseconds, whole
 from kcluster.cli.parameters import shared
 from kcluster.errors import UsageError
@@ -20,7 +21,18 @@ ClusterName = Annotated[
 
 Bootstrap = Annotated[
     str | None,
-    shared("-b, --bootstrap HOST:PORT", "Bootstrap address of any Kafka cluster, instead of -c."),
+    shared(
+        "-b, --bootstrap HOST:PORT",
+        "Bootstrap address of any Kafka cluster, instead of -c.",
+        callback=login.address,
+    ),
+]
+"""With a saved name as -c, its value is the address of that cluster. A command has to declare it
+after `ClusterName`."""
+
+SaveAs = Annotated[
+    str | None,
+    shared("--save NAME", "Remember the address and how to sign in, so that -c NAME means them."),
 ]
 
 DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]

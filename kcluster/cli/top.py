@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.cli import output
-from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds
+from kcluster.cli import login, output
+from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, SaveAs, milliseconds
 from kcluster.cli.parameters import flag, option
+from kcluster.command_hints import is_saved
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
+    from kcluster.client.connect import Target
     from kcluster.tui.feeds import LoadFeed
 
 app = typer.Typer()
@@ -29,7 +31,12 @@ REFRESH_MS_MIN, REFRESH_MS_MAX = 50, 60_000
 @app.command()
 def top(
     cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    save: SaveAs = None,
     read_only: bool = flag("--read-only", "Disable the keys that change the cluster."),
+    allow_changes: bool = flag(
+        "--allow-changes", "With --bootstrap, enable the keys that change topics and groups."
+    ),
     refresh: str = option("--refresh TIME", "Time between two updates of the screen.", "250ms"),
     ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
     mouse: bool = option("--mouse/--no-mouse", "Whether clicks and the wheel work.", default=True),
@@ -40,15 +47,23 @@ def top(
     to kill, pause and restart brokers. Press ? for the list of keys. To select text with the mouse,
     hold Shift, or use --no-mouse.
 
+    With --bootstrap it shows any Kafka cluster, and changes nothing there.
+
     \b
-    kcluster top
     kcluster top --read-only
+    kcluster top --bootstrap kafka.example.com:9092 --save prod
     """
     interval_ms = milliseconds(refresh)
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
         raise UsageError(
             f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms", 2
         )
+    if read_only and allow_changes:
+        why = "the one disables the keys that the other enables"
+        raise UsageError("--read-only cannot be used with --allow-changes", why, "", 2)
+    external = login.external(cluster, bootstrap)
+    if save is not None:
+        login.save(save, cluster, external)
     problem = no_screen_because()
     if problem:
         raise UsageError(
@@ -56,8 +71,19 @@ def top(
             problem,
             f"kcluster status --watch{_suffix(cluster)}",
         )
-    running_cluster(cluster)
-    show(cluster, is_read_only=read_only, interval_ms=interval_ms, is_ascii=ascii, has_mouse=mouse)
+    if external is None:
+        running_cluster(cluster)
+    else:
+        cluster = save or (cluster if is_saved() else str(external.where).split(",")[0])
+        read_only = not allow_changes
+    show(
+        cluster,
+        external=external,
+        is_read_only=read_only,
+        interval_ms=interval_ms,
+        is_ascii=ascii,
+        has_mouse=mouse,
+    )
 
 
 def no_screen_because() -> str:
@@ -72,6 +98,7 @@ def no_screen_because() -> str:
 def show(
     cluster: str,
     *,
+    external: Target | None = None,
     is_read_only: bool = False,
     interval_ms: int = 250,
     is_ascii: bool = False,
@@ -79,7 +106,8 @@ def show(
     first: str = "Overview",
 ) -> None:
     """Show the screen until the user leaves it, then stop the cluster if the user chose that.
-    `first` is the name of the page that is shown first."""
+    `first` is the name of the page that is shown first. With `external`, the screen shows that
+    cluster, and `cluster` is only its title."""
     for name in ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
@@ -89,7 +117,7 @@ def show(
         gc.disable()  # as in `main`: these imports take longer than all others
         from kcluster.tui.watch_feed import WatchFeed
 
-        watch = WatchFeed(cluster, interval_ms)
+        watch = WatchFeed(cluster, interval_ms, external=external)
         watch.start()  # the cluster answers while we import
         from kcluster.tui.colours import fitting
         from kcluster.tui.first_picture import FirstPicture
@@ -110,8 +138,10 @@ def show(
         raise UsageError(
             "the screen was closed by a bug in kcluster",
             "the cluster is still running",
-            f"kcluster status{_suffix(cluster)}",
+            f"kcluster status{_suffix(cluster) if external is None else ''}",
         )
+    if external is not None:
+        return
     if app.load_left is not None:
         _print_verdict(app.load_left)
     if choice == STOP_CLUSTER:

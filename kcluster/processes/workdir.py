@@ -50,6 +50,7 @@ from kcluster.supervisor_client.find import (
     list_clusters,
     locate,
     read_cluster,
+    refuse_saved,
     security_dir,
 )
 from kcluster.supervisor_client.wording import command
@@ -125,7 +126,7 @@ class Workdir:
         """Lock the directory of the cluster, which is created if necessary, and read cluster.json.
         Raises UsageError when the directory is in use, belongs to another cluster, has other files,
         or is missing although it is recorded."""
-        check_name(name)
+        refuse_saved(check_name(name))
         directory = find_place(name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory)
         if (known := read_cluster(directory)) is None:
             check_usable(name, directory)

@@ -1,6 +1,7 @@
 """Finds a cluster of this user, and sends requests to its supervisor and servers.
 
 find             finds the directory and the running supervisor of a cluster by its name
+saved            names for Kafka clusters that kcluster does not run
 control          commands for the supervisor, and requests to the server processes
 process_commands kill, pause, start and stop, as users know them
 requests         Kafka's requests to a broker, over ZeroMQ

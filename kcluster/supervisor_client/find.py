@@ -109,8 +109,12 @@ def security_dir(directory: Path) -> Path:
     return directory / "security"
 
 
+def is_name(text: str) -> bool:
+    return _NAME.fullmatch(text) is not None
+
+
 def check_name(name: str) -> str:
-    if not _NAME.fullmatch(name):
+    if not is_name(name):
         from kcluster.supervisor_client.wording import command  # noqa: PLC0415 - rarely needed
 
         raise UsageError(
@@ -151,6 +155,30 @@ def locate(name: str) -> Path:
             with contextlib.suppress(OSError):
                 return link.parent / os.readlink(link)  # noqa: PTH115
     return place
+
+
+def saved_file(name: str) -> Path:
+    """The file for the saved name of a cluster that kcluster does not run; see `saved.py`. No local
+    cluster has its directory, because no name begins with a dot."""
+    return data_home() / ".saved" / f"{check_name(name)}.json"
+
+
+def is_saved(name: str) -> bool:
+    try:
+        return is_name(name) and saved_file(name).is_file()
+    except OSError:
+        return False
+
+
+def refuse_saved(name: str) -> None:
+    """Raise UsageError for a saved name. For what needs a cluster of this machine."""
+    if is_saved(name):
+        raise UsageError(
+            f"{name} is the saved name of a cluster that kcluster does not run",
+            "this needs the processes or files of a cluster on this machine",
+            "kcluster ls",
+            exit_code=2,
+        )
 
 
 def read_cluster(directory: Path) -> ClusterFile | None:
@@ -239,7 +267,7 @@ def list_recorded() -> list[tuple[str, Path]]:
     found = {}
     for home in (data_home(), spare_home()):
         for place in _entries(home):
-            if not _NAME.fullmatch(place.name):
+            if not is_name(place.name):
                 continue
             with contextlib.suppress(OSError):
                 directory = locate(place.name)
@@ -285,6 +313,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     if cluster is None and is_data_missing(name):
         raise data_missing(name)
     if cluster is None:
+        refuse_saved(name)
         if (renamed := _renamed(name)) is not None:
             raise UsageError(
                 f"the directory of cluster {name} is called {renamed} now",

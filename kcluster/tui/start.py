@@ -30,7 +30,7 @@ class Opening:
         """`watch` has been started."""
         self._watch = watch
         symbols = ASCII if is_ascii else UNICODE
-        self._view = View(watch.cluster, symbols, is_read_only, palette)
+        self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external)
         self._view.add_history(watch.before)
 
     def draw(self, picture: FirstPicture) -> None:

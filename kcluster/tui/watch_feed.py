@@ -5,6 +5,7 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kcluster.command_hints import typed
 from kcluster.errors import KclusterError, UsageError
@@ -12,6 +13,9 @@ from kcluster.observe.watch import Update, watch
 from kcluster.processes.journal import last_events
 from kcluster.supervisor_client.control import ControlTimeout
 from kcluster.supervisor_client.find import locate, running_cluster
+
+if TYPE_CHECKING:
+    from kcluster.client.connect import Target
 
 AGAIN_S = 1.0
 """How often a lost connection is tried again."""
@@ -23,9 +27,10 @@ class WatchFeed(threading.Thread):
     """Follows the cluster. What it finds is kept until the application takes it, so that it can
     start before the application."""
 
-    def __init__(self, name: str, interval_ms: int = 250) -> None:
+    def __init__(self, name: str, interval_ms: int = 250, external: Target | None = None) -> None:
         """Raises UsageError when the cluster does not run."""
         super().__init__(name="watch", daemon=True)
+        self.external = external
         running_cluster(name)
         self.before = last_events(locate(name) / "logs", EVENTS_BEFORE)
         """The last events of the journal. The first update goes on after them."""

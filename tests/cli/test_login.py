@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import main, records
-from kcluster.errors import ErrorCode
+from kcluster.cli import main, records, registry
+from kcluster.errors import ErrorCode, UsageError
+from kcluster.processes.workdir import Workdir
 from tests.client.authorities import Authority
 from tests.client.secure_broker import SecureBroker, running
 from tests.client.test_secure_tcp import showing
@@ -43,6 +44,48 @@ def test_a_command_signs_in(
     errors = capsys.readouterr().err
     assert "refuses user alice" in errors
     assert "hidden" not in errors
+
+
+def test_a_saved_name_means_the_address_and_the_sign_in(
+    broker: SecureBroker,
+    directory: Path,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def run(line: str) -> tuple[int, str]:
+        return main.run(line.split()), "".join(capsys.readouterr())
+
+    monkeypatch.setenv("KCLUSTER_HOME", str(directory / "home"))
+    monkeypatch.chdir(directory)
+    save = f"top -b {broker.address} --ca ca.pem --user alice --password-file"
+    (directory / "wrong").write_text("hidden")
+    assert "refuses user alice" in run(f"{save} wrong --save prod")[1]
+    assert "prod" not in run("ls")[1]
+    assert "is taken" in run(f"{save} alice --save dev")[1]
+    assert "-c prod means" in run(f"{save} alice --save prod")[1]
+    assert PASSWORD not in (directory / "home/.saved/prod.json").read_text()
+    monkeypatch.chdir("/")
+    assert broker.address in run("ls")[1]
+    assert "orders" in run("topic ls -c prod")[1]
+    assert "refuses user alice" in run(f"topic ls -c prod --password-file {directory}/wrong")[1]
+    assert run("topic describe order -c prod")[1].endswith("try: kcluster topic ls -c prod\n")
+    for line in ("kill-broker 1", "purge --confirm prod", "events"):
+        code, told = run(f"{line} -c prod")
+        assert (code, "prod is the saved name" in told) == (2, True)
+    with pytest.raises(UsageError, match="prod is the saved name"):
+        Workdir.claim("prod")
+    monkeypatch.setenv("KCLUSTER_CLUSTER", "prod")
+    assert "orders" in run("topic ls")[1]
+    assert run("forget")[0] == 0
+    assert run("topic ls")[0] == 3
+
+
+def test_commands_declare_their_cluster_before_the_address_that_depends_on_it() -> None:
+    commands = [registry.commands()]
+    for command in commands:
+        commands += getattr(command, "commands", {}).values()
+        names = [param.name for param in command.params]
+        assert "bootstrap" not in names or names.index("cluster") < names.index("bootstrap")
 
 
 def test_a_command_takes_the_address_from_a_properties_file(
