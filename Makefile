@@ -9,11 +9,13 @@ ifdef PY
 RUN_READY :=
 TEST_READY :=
 FUZZ_READY :=
+BROWSER_READY :=
 else
 PY := $(VENV)/bin/python
 RUN_READY := setup
 TEST_READY := setup-test
 FUZZ_READY := setup-fuzz
+BROWSER_READY := setup-browser
 endif
 BIN = $(dir $(PY))
 
@@ -24,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-.PHONY: up setup setup-test setup-fuzz test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-node test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots lock
+.PHONY: up setup setup-test setup-fuzz setup-browser test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots lock
 
 up: $(RUN_READY)
 	@$(PY) -m kcluster.cli.main up
@@ -37,6 +39,9 @@ setup-test:
 
 setup-fuzz:
 	@.ci/setup $(VENV) fuzz
+
+setup-browser:
+	@.ci/setup $(VENV) browser
 
 # The parts run at once, because live tests wait more than they work.
 test: $(TEST_READY)
@@ -55,7 +60,7 @@ fix: $(TEST_READY)
 	$(PY) -m ruff check --fix .
 
 test-pure: $(TEST_READY)
-	$(PY) -m pytest -n auto -m "not live and not long and not java and not node and not clients and not environments"
+	$(PY) -m pytest -n auto -m "not live and not long and not java and not node and not browser and not clients and not environments"
 
 # Of real processes, four files at a time: they wait more than they work. Those of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.
@@ -89,6 +94,10 @@ test-java: $(TEST_READY)
 # npm installs the clients into the user's cache, once for each list of versions.
 test-node: $(TEST_READY)
 	$(PY) -m pytest -n 0 -m "node"
+
+# `kcluster top --web` in the Chromium on the PATH, or in the one that CHROMIUM names.
+test-browser: $(BROWSER_READY)
+	$(PY) -m pytest -n 0 -m "browser" tests/browser
 
 # Old and new releases of the clients of every language, installed into the user's cache; with
 # KAFKA=HOST:PORT their results are compared with those of that Apache Kafka.

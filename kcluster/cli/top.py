@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import sys
@@ -27,6 +28,9 @@ POLL_S = 0.1
 
 REFRESH_MS_MIN, REFRESH_MS_MAX = 50, 60_000
 
+IS_TAB = "KCLUSTER_TAB" in os.environ
+"""Whether the server of `--web` has started this process, for one tab of a browser."""
+
 
 @app.command()
 def top(
@@ -40,6 +44,13 @@ def top(
     refresh: str = option("--refresh TIME", "Time between two updates of the screen.", "250ms"),
     ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
     mouse: bool = option("--mouse/--no-mouse", "Whether clicks and the wheel work.", default=True),
+    web: bool = flag("--web", "Serve the screen to a browser, and print its address."),
+    host: str | None = option(
+        "--host ADDRESS", "Address on which --web listens (127.0.0.1); others need --read-only."
+    ),
+    port: int | None = option(
+        "--port PORT", "Port on which --web listens (any free one).", min=0, max=65535
+    ),
 ) -> None:
     """Open the live screen of a cluster.
 
@@ -51,6 +62,7 @@ def top(
 
     \b
     kcluster top --read-only
+    kcluster top --web
     kcluster top --bootstrap kafka.example.com:9092 --save prod
     """
     interval_ms = milliseconds(refresh)
@@ -58,13 +70,15 @@ def top(
         raise UsageError(
             f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms", 2
         )
+    if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
+        raise UsageError("--host and --port need --web", "", "kcluster top --web", 2)
     if read_only and allow_changes:
         why = "the one disables the keys that the other enables"
         raise UsageError("--read-only cannot be used with --allow-changes", why, "", 2)
     external = login.external(cluster, bootstrap)
-    if save is not None:
+    if save is not None and not IS_TAB:
         login.save(save, cluster, external)
-    problem = no_screen_because()
+    problem = "" if web or IS_TAB else no_screen_because()
     if problem:
         raise UsageError(
             "the screen needs a terminal",
@@ -76,6 +90,13 @@ def top(
     else:
         cluster = save or (cluster if is_saved() else str(external.where).split(",")[0])
         read_only = not allow_changes
+    if web and not IS_TAB:
+        from kcluster.cli.top_web import serve
+
+        if external is not None:
+            external.reach().close()  # a wrong address or password is an error here, not in a tab
+        serve(cluster, host, port, is_read_only=read_only)
+        return
     show(
         cluster,
         external=external,
@@ -108,25 +129,25 @@ def show(
     """Show the screen until the user leaves it, then stop the cluster if the user chose that.
     `first` is the name of the page that is shown first. With `external`, the screen shows that
     cluster, and `cluster` is only its title."""
-    for name in ("COLUMNS", "LINES"):
+    for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
     from kcluster.tui.background import Background
 
-    with Background() as background:
+    with contextlib.nullcontext() if IS_TAB else Background() as background:
         gc.disable()  # as in `main`: these imports take longer than all others
         from kcluster.tui.watch_feed import WatchFeed
 
         watch = WatchFeed(cluster, interval_ms, external=external)
         watch.start()  # the cluster answers while we import
-        from kcluster.tui.colours import fitting
+        from kcluster.tui.colours import DARK, fitting
         from kcluster.tui.first_picture import FirstPicture
         from kcluster.tui.start import Opening
 
-        palette = fitting(background.colour())
+        palette = DARK if background is None else fitting(background.colour())
         opening = Opening(watch, palette, is_read_only=is_read_only, is_ascii=is_ascii)
         with FirstPicture() as picture:
-            if first == "Overview":
+            if first == "Overview" and not IS_TAB:
                 opening.draw(picture)
             app = opening.application(first, is_drawn=picture.is_shown)
         gc.freeze()

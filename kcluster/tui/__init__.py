@@ -10,6 +10,7 @@ view      the data on the screen: last snapshot, traffic, events, selected broke
 feeds     threads that run commands, and fetch the data of pages and the load; `watch_feed` has the
           one that follows the cluster
 actions   what keys do to the cluster, such as killing a broker; `keys` has the table of keys
+web/      serves the screen to browsers, with a process for each tab
 
 brokers, matrix, event_panel and panels draw the parts of the Overview. history and load_figures
 compute what they show; lines, places, figures, symbols and colours format it. `background` asks the
@@ -19,5 +20,6 @@ Of consumer groups, `group_watch` has the data, `group_course` computes rates an
 `group_why` finds causes, `group_rows` draws, and `group_members` has the members that the screen
 has started.
 
-Only `app`, `canvas` and `terminal` use Textual. All other files can be tested without a terminal.
+Only `app`, `canvas`, `terminal` and `web.driver` use Textual. All other files can be tested without
+a terminal.
 """

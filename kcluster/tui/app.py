@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import signal
 import time
 from collections.abc import Callable
@@ -358,6 +359,11 @@ class Top(App[str]):
         from kcluster.tui.svg import save  # noqa: PLC0415 - rarely needed
 
         view = self.view
+        if self.is_web:
+            name = f"kcluster-{view.name}.svg"
+            self.deliver_text(io.StringIO(self.picture()), save_filename=name)
+            view.show_note("the picture is among the downloads of your browser", "good")
+            return
         try:
             path = save(self.picture(), Path.cwd(), f"kcluster-{view.name}")
         except (OSError, UsageError) as problem:
