@@ -110,6 +110,12 @@ def printable(text: str) -> str:
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
 
 
+def member_name(member_id: str, client_id: str, instance_id: str | None) -> str:
+    """What users call a member of a group: its instance id if it is static. Otherwise its client id
+    and the end of its member id, as members may share a client id."""
+    return instance_id or (f"{client_id} …{member_id[-6:]}" if client_id else member_id)
+
+
 class TopicPartition(NamedTuple):
     topic: str
     partition: int

@@ -32,9 +32,14 @@ def run(words: list[str]) -> int:
     words = [word for word in words[:-1] if word != "="] + [words[-1] if words else ""]
     if words[-1] == "=":
         words[-1] = ""
+    # It passes group:billing as three words, too, and replaces only what follows the last colon.
+    kept = 0
+    while len(words) > 1 and (words[-2] == ":" or words[-1].startswith(":")):
+        words[-2:] = [words[-2] + words[-1]]
+        kept = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
         for word, about in dict(_candidates(words[:-1], words[-1])).items():
-            sys.stdout.write(f"{word}\t{about}\n" if about else f"{word}\n")
+            sys.stdout.write(f"{word[kept:]}\t{about}\n" if about else f"{word[kept:]}\n")
     return 0
 
 
@@ -115,6 +120,9 @@ def _values(param: Any, path: list[str], before: Sequence[str], current: str) ->
     if metavar == "LINK":
         yield from _links(_cluster(before))
         return
+    if "group:NAME" in words:
+        yield from _groups(_cluster(before), current)
+        words.remove("group:NAME")
     if "ID" in words:
         yield from _brokers(_cluster(before))
         words.remove("ID")
@@ -180,6 +188,16 @@ def _snapshots(cluster: str) -> Candidates:
 
     for snapshot in list_snapshots(locate(cluster)):
         yield snapshot.name, ""
+
+
+def _groups(cluster: str, current: str) -> Candidates:
+    """The groups that the stored events name, each as group:NAME."""
+    from kcluster.processes.journal import stored_groups
+    from kcluster.processes.workdir import locate
+
+    if "group:".startswith(current[: len("group:")]):
+        names = stored_groups(locate(cluster) / "logs")
+        yield from ((f"group:{name}", "") for name in sorted(names) if name.isprintable())
 
 
 def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:

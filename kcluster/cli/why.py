@@ -1,8 +1,9 @@
-"""`kcluster why orders-0`: print the changes of a partition with their causes, from the events."""
+"""`kcluster why`: print the changes of a partition or a group with their causes, from events."""
 
 from __future__ import annotations
 
 import enum
+import shlex
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,19 +13,22 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, parse_partition
 from kcluster.cli.parameters import argument, option
-from kcluster.errors import EXIT_UNKNOWN, KclusterError, UsageError
-from kcluster.model import NO_LEADER, TopicPartition
+from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
+from kcluster.model import NO_LEADER, TopicPartition, printable
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import isr_text
 
 if TYPE_CHECKING:
     from kcluster.observe.causes import Change, History
+    from kcluster.observe.rebalances import GroupHistory
 
 app = typer.Typer()
 
 
-OPEN_TRANSACTION_MS = 2_000
-"""How long to wait for the leader of the partition and the transaction coordinators."""
+REQUEST_MS = 2_000
+"""How long to wait for the leader of the partition, and for transaction or group coordinators."""
+
+GROUP_PREFIX = "group:"
 
 
 class WhyFormat(enum.StrEnum):
@@ -34,28 +38,40 @@ class WhyFormat(enum.StrEnum):
 
 @app.command()
 def why(
-    partition: str = argument("TOPIC-PARTITION", "The partition, for example orders-0."),
+    partition: str = argument(
+        "TOPIC-PARTITION|group:NAME", "A partition such as orders-0, or a consumer group."
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     since: str | None = option("--since TIME", "Only changes of the last TIME, such as 10m or 2h."),
     output_format: WhyFormat = option("-o, --output", "Output format.", WhyFormat.TABLE),
 ) -> None:
-    """Explain how a partition got its leader and ISR.
+    """Explain how a partition got its leader and ISR, or why a group rebalanced.
 
-    It prints each change of leader, ISR, epoch and high watermark, with its cause. The changes come
-    from the stored events, so the cluster does not have to run. If it runs, a transaction that
-    holds back consumers with read_committed is shown, too.
+    For a partition, it prints each change of leader, ISR, epoch and high watermark, with its cause.
+    If the cluster runs, a transaction that holds back consumers with read_committed is shown, too.
+
+    For a group, it prints who joined, left or was too late, which partitions moved, and for how
+    long nobody read them.
+
+    The changes come from the stored events, so the cluster does not have to run.
 
     \b
     kcluster why orders-0 --since 10m
+    kcluster why group:billing
     """
     from kcluster.observe.causes import empty_history, explain
     from kcluster.processes.journal import read_events
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
-    tp = parse_partition(partition, "kcluster why orders-0")
     since_ms = 0
     if since is not None:
         since_ms = time.time_ns() // 1_000_000 - milliseconds(since)
+    if partition.startswith(GROUP_PREFIX):
+        _why_group(partition.removeprefix(GROUP_PREFIX), cluster, since_ms, output_format)
+        return
+    if not partition.rpartition("-")[2].isdecimal():
+        _refuse_group(partition, cluster)
+    tp = parse_partition(partition, "kcluster why orders-0")
     directory, _ = recorded_cluster(cluster)
     events = list(read_events(directory / "logs"))
     history = explain(events, tp, clock)
@@ -63,6 +79,7 @@ def why(
         if not _is_on_disk(directory, tp):
             from kcluster.cli.records import near
 
+            _refuse_group(partition, cluster)
             similar = near(tp.topic, {event.topic for event in events if event.topic})
             raise UsageError(
                 f"there is no partition {tp}",
@@ -86,7 +103,7 @@ def _explain_open_transaction(tp: TopicPartition, cluster: str) -> None:
     from kcluster.client.admin import Admin
 
     try:
-        with Admin(cluster=cluster, timeout_ms=OPEN_TRANSACTION_MS) as admin:
+        with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
             transactions = admin.open_transactions([tp])
             if transactions:
                 output.data(explain(tp, transactions, admin.offsets([tp])[tp].offset))
@@ -133,3 +150,84 @@ def _state(change: Change) -> str:
     if change.isr:
         parts.append(f"ISR {isr_text(change.isr)}")
     return ", ".join(parts)
+
+
+# --- groups -------------------------------------------------------------------------------
+
+
+def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat) -> None:
+    from kcluster.cli.records import near
+    from kcluster.observe.rebalances import explain_group
+    from kcluster.processes.journal import read_events, stored_groups
+    from kcluster.supervisor_client.find import holder, recorded_cluster
+
+    listing = f"kcluster group ls -c {cluster}"
+    if not group:
+        raise UsageError(
+            "the name of the group is missing", "write it as in group:billing", listing, EXIT_USAGE
+        )
+    directory, _ = recorded_cluster(cluster)
+    history = explain_group(list(read_events(directory / "logs")), group, clock)
+    if not history.entries:
+        # A group may have only offsets, or its events may have been deleted.
+        live = _live_groups(cluster) if holder(directory) is not None else None
+        known = stored_groups(directory / "logs").union(live or ())
+        if group not in known:
+            similar = printable(", ".join(near(group, known)))
+            what = "there is no group" if live is not None else "no stored event is about the group"
+            raise UsageError(
+                f"{what} {printable(group)}",
+                f"similar groups: {similar}" if similar else "no group has a similar name",
+                listing if live is not None else f"kcluster events --type group -c {cluster}",
+                EXIT_UNKNOWN,
+            )
+    _print_group(history, since_ms, output_format)
+
+
+def _refuse_group(name: str, cluster: str) -> None:
+    """Raises UsageError when `name`, which names no partition, is that of a group."""
+    from kcluster.processes.journal import stored_groups
+    from kcluster.processes.workdir import locate
+
+    if name in stored_groups(locate(cluster) / "logs"):
+        raise UsageError(
+            f"{name!r} names a group, not a partition",
+            "a group is written as group:NAME",
+            f"kcluster why {printable(shlex.quote(GROUP_PREFIX + name))} -c {cluster}",
+            EXIT_USAGE,
+        )
+
+
+def _live_groups(cluster: str) -> list[str] | None:
+    """The groups of a running cluster; None when it does not answer."""
+    from kcluster.client.admin import Admin
+
+    try:
+        with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
+            return [each.group for each in admin.groups()]
+    except KclusterError:
+        return None
+
+
+def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat) -> None:
+    from kcluster.observe.rebalances import lines_of
+
+    last = history.entries[-1:]
+    entries = [
+        entry
+        for entry in history.entries
+        if (entry.ended_ms or entry.at_ms) >= since_ms or (entry in last and entry.is_unfinished)
+    ]
+    if output_format is WhyFormat.JSON:
+        fields = {name: getattr(history, name) for name in history.__struct_fields__}
+        output.json({"schema": 1, **fields, "entries": entries})
+        return
+    if not history.is_whole:
+        begins = clock(history.journal_begins_ms)
+        output.data(f"the stored events of groups begin at {begins}; earlier changes are not known")
+    for entry in entries:
+        for at_ms, kind, text in lines_of(entry):
+            at = " " * len(clock(entry.at_ms)) if at_ms is None else clock(at_ms)
+            output.line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
+    if not entries:
+        output.note("no rebalances in that time" if since_ms else "no rebalances are stored")

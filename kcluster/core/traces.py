@@ -294,6 +294,93 @@ class Warned(Trace, frozen=True):
 # --- groups -------------------------------------------------------------------------------
 
 
+TEXT_MAX: Final = 255
+"""How many characters of a client's text a trace has. The name of each topic fits."""
+
+
+def clipped(text: str) -> str:
+    """The text, without its middle if it is longer than `TEXT_MAX`."""
+    half = TEXT_MAX // 2
+    return text if len(text) <= TEXT_MAX else f"{text[:half]}…{text[-half:]}"
+
+
+class MemberChange:
+    """What a member of a group has done. Journals contain these values, and tools read them, so
+    they must not change. The texts for users are in `rebalance_texts.py`."""
+
+    JOINED: Final = "joined"
+    JOINED_AGAIN: Final = "joined again"
+    """A classic member asks for a rebalance, with the same topics as before."""
+    SUBSCRIBED: Final = "subscribed"
+    GAVE_UP: Final = "gave up"
+    """It has given up partitions, and begins the second round of a cooperative rebalance."""
+    LEFT: Final = "left"
+    POLLED_TOO_LATE: Final = "poll timeout"
+    SESSION_EXPIRED: Final = "session timeout"
+    JOINED_TOO_LATE: Final = "join timeout"
+    SYNCED_TOO_LATE: Final = "sync timeout"
+    GAVE_UP_TOO_LATE: Final = "revocation timeout"
+    NO_ROOM: Final = "group too large"
+    WENT_AWAY: Final = "went away"
+    """A static member of the consumer protocol has left, and will return."""
+    ABSENT: Final = "absent"
+    """A static member has not joined again, and stays in its classic group."""
+    CAME_BACK: Final = "came back"
+    """A static member has restarted."""
+
+
+class MemberTrace(Trace, frozen=True):
+    """Base class of the traces that explain a rebalance. `core/coordinators/groups/handovers.py`
+    limits their number, and their texts are `clipped`. Members have the names of `member_name`."""
+
+    group: str
+
+
+class MemberChanged(MemberTrace, frozen=True):
+    member: str
+    member_id: str
+    change: str
+    """One of `MemberChange`."""
+    detail: str = ""
+    """The topics of a new subscription, or the reason that the client has given (KIP-800)."""
+    waited_ms: int = -1
+    """For how long the member was silent or late; -1 if it was not."""
+
+
+class PartitionsMoved(MemberTrace, frozen=True):
+    from_member: str
+    """Empty when the group coordinator knows of no member that had them."""
+    to_member: str
+    """Empty when no member has got them."""
+    of_topic: str
+    partitions: list[int]
+    """The first of them, if there are many."""
+    count: int
+    unread_ms: int
+    """For how long nobody has read them; -1 without `from_member`."""
+
+
+class GroupSettled(MemberTrace, frozen=True):
+    """A rebalance is over: each member has its partitions."""
+
+    generation: int
+    """The group epoch, with the consumer protocol."""
+    members: int
+    partitions: int
+    undisturbed: int
+    """How many of the partitions were read throughout."""
+    paused: int
+    """How many of them nobody has read for a time, whether they have moved or not."""
+    shortest_pause_ms: int
+    longest_pause_ms: int
+    unlisted_changes: int
+    """How many changes of members have no `MemberChanged`."""
+    unlisted_partitions: int
+    """How many partitions have moved without a `PartitionsMoved`."""
+    offsets_partition: int
+    """The partition of `__consumer_offsets` whose leader coordinates the group."""
+
+
 class GroupsLoaded(Trace, frozen=True):
     """The new leader of a partition of `__consumer_offsets` has loaded its groups."""
 
@@ -322,6 +409,10 @@ class GroupStable(Trace, frozen=True):
     group: str
     generation: int
     members: int
+
+
+TOPICS_CHANGED: Final = "its topics have changed"
+"""The cause of a `GroupEpoch` that no member has begun."""
 
 
 class GroupEpoch(Trace, frozen=True):
@@ -407,6 +498,7 @@ AnyTrace = (
     | GroupEpoch | GroupAssigned | GroupConverted | GroupDeleted | OffsetsExpired
     | TransactionTimedOut | ProducerFenced | ClockAdvanced | PartitionsAdded | ReadingBegun
     | TransactionCommitted | TransactionAborted | TransactionsEnded | SignInFailed | Denied
+    | MemberChanged | PartitionsMoved | GroupSettled
 )  # fmt: skip
 """All trace classes, for decoding."""
 

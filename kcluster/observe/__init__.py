@@ -14,6 +14,7 @@ event_traces     events as structs with typed fields
 timeline         the steps of a failover, from events
 outages          what each fault did, from events; `outage_texts` says it in a sentence
 causes           why a partition is as it is, from the journal of events
+rebalances       why a group has rebalanced, from the same journal
 leaderships      when brokers began to lead a partition, and with which log
 process_history  the last events of each process
 """

@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 
 from kcluster.core import traces as t
+from kcluster.core.rebalance_texts import member_text, move_text, pause_text
 from kcluster.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
 from kcluster.wire.events import ClusterEvent, isr_text, leader_text, replicas_text
 
@@ -222,6 +223,12 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
         case t.GroupAssigned(group, epoch, members, assignor):
             joined = counted(members, "member")
             return "group", f"{group} assigned in epoch {epoch}: {joined}, assignor {assignor}"
+        case t.MemberChanged(group):
+            return "member", f"{group}: {member_text(trace)}"
+        case t.PartitionsMoved(group):
+            return "member", f"{group}: {move_text(trace)}"
+        case t.GroupSettled(group):
+            return "member", f"{group} has rebalanced: {pause_text(trace)}"
         case t.GroupConverted(group, protocol, members):
             joined = counted(members, "member")
             return "group", f"{group} now uses the {protocol} protocol, {joined}"

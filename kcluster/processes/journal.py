@@ -137,7 +137,13 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
         yield from recent
 
 
-def _read(directory: Path, names: Sequence[str]) -> Iterator[ClusterEvent]:
+def stored_groups(directory: Path) -> set[str]:
+    """The names of the groups that events are about. Other events are not decoded."""
+    found = (event.fields.get("group") for event in _read(directory, FILES, b'"type":"group"'))
+    return {name for name in found if isinstance(name, str)}
+
+
+def _read(directory: Path, names: Sequence[str], containing: bytes = b"") -> Iterator[ClusterEvent]:
     for name in names:
         try:
             file = (directory / name).open("rb")
@@ -146,6 +152,7 @@ def _read(directory: Path, names: Sequence[str]) -> Iterator[ClusterEvent]:
         with file:
             for line in file:
                 try:
-                    yield from_line(line)
+                    if containing in line:
+                        yield from_line(line)
                 except msgspec.DecodeError:
                     continue

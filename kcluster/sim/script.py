@@ -36,7 +36,7 @@ from typing import Any
 
 from kcluster.check.history import History
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
-from kcluster.core.traces import GroupsLoaded, ReadingBegun
+from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode
 from kcluster.model import COORDINATOR
 from kcluster.sim.admin import create_topic, delete_topic, reassign
@@ -153,7 +153,7 @@ class Script:
 
     def _traced(self, process: Process, trace: Any) -> None:
         if getattr(trace, "topic", None) in INTERNAL_TOPICS or isinstance(
-            trace, GroupsLoaded | ReadingBegun
+            trace, GroupsLoaded | MemberTrace | ReadingBegun
         ):
             # Internal topics have many partitions, whose events are not interesting here.
             return

@@ -17,8 +17,8 @@ compute what they show; lines, places, figures, symbols and colours format it. `
 terminal whether it is dark or light.
 
 Of consumer groups, `group_watch` has the data, `group_course` computes rates and forecasts,
-`group_why` finds causes, `group_rows` draws, and `group_members` has the members that the screen
-has started.
+`group_why` finds causes, `group_rows` draws, `group_rebalances` has their history, and
+`group_members` has the members that the screen has started.
 
 Only `app`, `canvas`, `terminal` and `web.driver` use Textual. All other files can be tested without
 a terminal.

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.client_core.results import GroupMember
-from kcluster.model import TopicPartition, counted, deleted_unread
+from kcluster.model import TopicPartition, counted, deleted_unread, member_name
 from kcluster.tui import figures
 from kcluster.tui.group_watch import GroupWatch, WatchedGroup
 from kcluster.tui.lines import clean
@@ -154,9 +154,7 @@ def idle(group: WatchedGroup) -> str:
 
 
 def name(member: GroupMember) -> str:
-    """The client id and the end of the member id, as members may share a client id."""
-    text = f"{member.client_id} …{member.member[-6:]}" if member.client_id else member.member
-    return clean(member.instance_id or text)
+    return clean(member_name(member.member, member.client_id, member.instance_id))
 
 
 def names(partitions: Iterable[TopicPartition]) -> str:

@@ -42,9 +42,10 @@ NOTE_MS = 6_000
 
 LEVELS = ("main", "all", "chaos", "election", "isr", "segment", "group")
 """Which events are shown: the main ones, all, or one type. `main` leaves out which partitions
-clients read, and what each replica does after an election or a change of an ISR."""
+clients read, the details of rebalances, and what each replica does after an election or a change of
+an ISR."""
 
-NOT_MAIN = frozenset({"role", "log", "reader"})
+NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
 
 class Done(NamedTuple):

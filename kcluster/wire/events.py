@@ -34,6 +34,7 @@ TYPES = {
     "reader": "clients that began to read",
     "access": "clients that could not sign in, or were denied something by ACLs",
     "group": "consumer groups",
+    "member": "members that joined or left a group, and partitions that moved between them",
     "transaction": "transactions that were committed or aborted, and why",
     "clock": "moves of the cluster's clock",
     "warning": "problems that the user should know",

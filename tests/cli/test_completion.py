@@ -12,8 +12,11 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.completion import SCRIPTS, Shell
 from kcluster.command_hints import COMMANDS
+from kcluster.core.traces import GroupDeleted
 from kcluster.processes.snapshot_files import Snapshot, complete, copy_cluster
 from kcluster.processes.workdir import Workdir
+from kcluster.wire.events import to_line
+from tests.client.made_up_journal import MadeUpJournal
 
 
 @pytest.fixture
@@ -29,6 +32,11 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for place in ("broker-1/orders-0", "broker-2/orders-1", "broker-2/click-log-0",
                   "broker-1/__consumer_offsets-0", "broker-1/logs"):  # fmt: skip
         (tmp_path / "dev" / place).mkdir(parents=True)
+    journal = MadeUpJournal()
+    journal.by(0, 1, GroupDeleted("billing"), GroupDeleted("b\x1b[2J"))
+    (tmp_path / "dev/logs").mkdir(exist_ok=True)
+    lines = b"".join(to_line(event, 1) for event in journal.events)
+    (tmp_path / "dev/logs/events.jsonl").write_bytes(lines)
     for number, snapshot in enumerate(("before", "later")):
         complete(copy_cluster(tmp_path / "dev", [], []), Snapshot(snapshot, number, []))
     return tmp_path
@@ -66,6 +74,10 @@ CASES: list[tuple[list[str], list[str]]] = [  # words on the command line, candi
     (["transaction", "abort", "--confirm", ""], []),
     (["purge", "--confirm", "o"], ["other"]),
     (["fault", "link", ""], ["1-2", "1-coordinator", "2-coordinator"]),
+    (["why", "g"], ["group:billing"]),
+    (["why", "group", ":", "b"], ["billing"]),
+    (["why", "group", ":"], ["billing"]),
+    (["why", "or"], ["orders-0", "orders-1"]),
     (["heal", "a"], ["all"]),
     (["no-such-command", ""], []),
     (["status", "-c", "../etc", "-o", "j"], ["json"]),

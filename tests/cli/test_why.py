@@ -1,13 +1,19 @@
-"""What `kcluster why` prints when the journal has lost events."""
+"""What `kcluster why` prints when the journal has lost events, and for groups."""
 
 from __future__ import annotations
 
+import json
+from pathlib import Path
+
 import pytest
 
-from kcluster.cli import why
+from kcluster.cli import main, why
 from kcluster.core import traces as t
+from kcluster.processes.workdir import Workdir
+from kcluster.wire.events import to_line
 from tests.client.made_up_journal import MadeUpJournal
 from tests.observe.test_causes import history
+from tests.observe.test_rebalances import two_members
 
 
 def test_a_crash_is_named_although_its_elections_are_gone(
@@ -22,3 +28,30 @@ def test_a_crash_is_named_although_its_elections_are_gone(
     assert state == "orders-0: the stored events do not name its leader, ISR {1,2,3}"
     assert end.endswith("  broker 3 ended: SIGKILL by kill-broker")
     assert note.endswith("; earlier changes are not known")
+
+
+def test_a_group_of_a_stopped_cluster_is_explained_and_near_misses_are_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
+    monkeypatch.delenv("KCLUSTER_CLUSTER", raising=False)
+    workdir = Workdir.claim("dev")
+    workdir.set_up_brokers(1, None)
+    workdir.save()
+    workdir.release()
+    (tmp_path / "dev/logs").mkdir(exist_ok=True)
+    lines = b"".join(to_line(event, 1) for event in two_members().journal.events)
+    (tmp_path / "dev/logs/events.jsonl").write_bytes(lines)
+
+    def run(*words: str) -> tuple[int, str]:
+        return main.run(["why", *words]), "".join(capsys.readouterr())
+
+    assert "  rebalance to generation 2, 2 members" in run("group:g")[1]
+    [entry] = json.loads(run("group:g", "-o", "json")[1])["entries"]
+    assert [move["partitions"] for move in entry["moves"]] == [[0, 1], [2, 3]]
+    assert run("group:g", "--since", "1h") == (0, "no rebalances in that time\n")
+    code, text = run("group:G")
+    assert (code, text.splitlines()[1]) == (4, "similar groups: g")
+    code, text = run("g")
+    assert code == 2
+    assert text.endswith("why group:g -c dev\n")

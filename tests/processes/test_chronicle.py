@@ -94,8 +94,12 @@ def test_the_event_of_a_fenced_producer_names_all_possible_causes() -> None:
 
 
 def test_each_trace_can_be_decoded() -> None:
-    classes = {*t.Trace.__subclasses__(), *t.PartitionTrace.__subclasses__()}
-    assert set(get_args(t.AnyTrace)) == classes - {t.PartitionTrace}
+    classes = {
+        *t.Trace.__subclasses__(),
+        *t.PartitionTrace.__subclasses__(),
+        *t.MemberTrace.__subclasses__(),
+    }
+    assert set(get_args(t.AnyTrace)) == classes - {t.PartitionTrace, t.MemberTrace}
 
 
 def test_traces_are_decoded_as_they_were_encoded() -> None:

@@ -1,12 +1,15 @@
-"""One consumer group: its members and their partitions, with the lag of each."""
+"""One consumer group: its members and their partitions, the lag of each, and its rebalances."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
+from pathlib import Path
 
+from kcluster.observe.rebalances import GroupHistory
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import group_actions, group_rows, keys
 from kcluster.tui.group_members import StartedMembers
+from kcluster.tui.group_rebalances import GroupJournal, event_rows, history_rows, seen_events
 from kcluster.tui.group_rows import GroupRow
 from kcluster.tui.group_watch import Found, GroupFeed, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import name
@@ -14,6 +17,8 @@ from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, box, clean
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
+from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.view import View
 
 TALL_FROM, TALL = 30, 5
 """From which height of the page the graph is higher than a line, and how high."""
@@ -26,10 +31,64 @@ GROUP_KEYS = (
 )
 """The keys of both pages about groups."""
 
+WHY = Key("w", "why", "w", "rebalances", "show why the group has rebalanced, each time")
+
+LIST_MIN, REBALANCES_MIN = 6, 4
+"""The least heights of the boxes of members and of rebalances. Without room, the second is left
+out."""
+
+
+class RebalanceRows:
+    """The lines about the rebalances of a group. Both pages here share them."""
+
+    def __init__(self, view: View, group: str) -> None:
+        self.group = group
+        self._view = view
+        self._journal = GroupJournal(group)
+        self._history: GroupHistory | None = None
+        self._made: tuple[object, int, list[Line]] | None = None
+        """The lines, with what they show and their width."""
+
+    def fetch(self) -> None:
+        """Called in the thread of a page."""
+        view = self._view
+        if view.snapshot is None or view.is_external or (view.is_frozen and self._history):
+            return
+        directory = Path(view.snapshot.directory) / "logs"
+        self._history = self._journal.find(directory, list(view.recent_events))
+
+    def lines(self, width: int) -> list[Line]:
+        history = self._history
+        if history is None:
+            is_external = self._view.is_external
+            seen = seen_events(self._view.recent_events, self.group) if is_external else []
+            return event_rows(seen, width)
+        if self._made is None or self._made[0] is not history or self._made[1] != width:
+            self._made = history, width, history_rows(history, width)
+        return self._made[2]
+
+
+class Rebalances(ScrollPage):
+    name = "Rebalances"
+    every_s = 1.0
+
+    def __init__(self, host: Host, rows: RebalanceRows) -> None:
+        super().__init__(host)
+        self._rows = rows
+
+    def title(self) -> str:
+        return f"rebalances of {clean(self._rows.group)}, newest first"
+
+    def fetch(self) -> None:
+        self._rows.fetch()
+
+    def text(self, width: int) -> list[Line]:
+        return self._rows.lines(width - 1) or [((" no rebalances are known", "dim"),)]
+
 
 class OneGroup(ListPage[GroupRow]):
     name = "Group"
-    keys = (*GROUP_KEYS, keys.FILTER, keys.ORDER)
+    keys = (*GROUP_KEYS, WHY, keys.FILTER, keys.ORDER)
     every_s = 1.0
     hint = "o order   / filter   enter: partition"
     nothing = "no members, and no committed offsets"
@@ -40,6 +99,7 @@ class OneGroup(ListPage[GroupRow]):
         self._members = members
         self._name = group
         self._feed = GroupFeed(self.view.name)
+        self._rebalances = RebalanceRows(self.view, group)
         self._is_by_lag = False
         self._summary = 0
         """The height of the summary above the list."""
@@ -56,6 +116,7 @@ class OneGroup(ListPage[GroupRow]):
     # --- data -----------------------------------------------------------------------------
 
     def fetch(self) -> Found:
+        self._rebalances.fetch()
         found = self._feed.fetch({self._name})
         self.every_s = self._feed.every_s
         return found
@@ -97,7 +158,8 @@ class OneGroup(ListPage[GroupRow]):
         )  # fmt: skip
 
     def draw(self, width: int, height: int) -> list[Line]:
-        state = self._watch.looks, width, height, self.cursor, self.filter, self._is_by_lag
+        past = self._rebalances.lines(width - 3)
+        state = self._watch.looks, width, height, self.cursor, self.filter, self._is_by_lag, past
         if state != self._drawn_for:
             self._drawn_for, self._lines = state, self._draw(width, height)
         return self._lines
@@ -114,6 +176,16 @@ class OneGroup(ListPage[GroupRow]):
         title = f"group {clean(self._name)}"
         top = box(title, lines, width, self._summary, self.view.symbols, hint="esc back")
         return top + super().draw(width, height - self._summary)
+
+    def foot(self, width: int, height: int) -> list[Line]:
+        """The last rebalances get the room that the list does not need, or a third of all."""
+        lines = self._rebalances.lines(width - 3)
+        spare = height - max(LIST_MIN, len(self.found()) + 3)
+        tall = min(len(lines) + 2, max(spare, height // 3, REBALANCES_MIN))
+        if not lines or height - tall < LIST_MIN:
+            return []
+        title = "rebalances, newest first"
+        return box(title, lines[: tall - 2], width, tall, self.view.symbols, hint="w all")
 
     # --- keys -----------------------------------------------------------------------------
 
@@ -141,6 +213,9 @@ class OneGroup(ListPage[GroupRow]):
     def on_delete(self) -> None:
         if self.group is not None:
             group_actions.delete(self.host, self.group)
+
+    def on_why(self) -> None:
+        self.host.open(Rebalances(self.host, self._rebalances))
 
     def on_order(self) -> None:
         self._is_by_lag = not self._is_by_lag

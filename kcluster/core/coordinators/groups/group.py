@@ -40,10 +40,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
+from kcluster.core.coordinators.groups.handovers import Handovers
 from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
 from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
+from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, subscribed_topics
 from kcluster.wire.messages.join_group import JoinGroupResponse
 from kcluster.wire.messages.sync_group import SyncGroupResponse
@@ -105,13 +107,16 @@ class Member(Waiter):
         "client_host",
         "client_id",
         "group",
+        "heard_ms",
         "heartbeat_at_ms",
         "heartbeat_ms",
         "id",
         "instance_id",
+        "is_absent",
         "is_new",
         "join",
         "protocols",
+        "reads",
         "rebalance_timeout_ms",
         "session_timeout_ms",
         "shard",
@@ -153,6 +158,13 @@ class Member(Waiter):
         self.is_new = False
         """Its first JoinGroup is not answered yet. It sends no heartbeats until then, so the member
         is removed after `NEW_MEMBER_JOIN_MS` in case its client has gone."""
+        self.heard_ms = 0
+        """When its session was last renewed."""
+        self.is_absent = False
+        """It is static, and has not joined for this generation."""
+        self.reads: set[TopicPartition] | None = None
+        """The partitions that it goes on reading during a rebalance. None when it reads those of
+        `assignment`."""
 
     def supports(self, protocol: str | None) -> bool:
         return any(name == protocol for name, _ in self.protocols)
@@ -262,6 +274,7 @@ class Group:
         """How many records that say who has left are appended, but not committed yet."""
         self.has_unwritten_leave = False
         """A member has left meanwhile, which is written when such a record is committed."""
+        self.handovers: Handovers | None = None
         self.offsets = Offsets()
         self.outlives_offsets = False
         """Whether OffsetDelete has removed offsets of this group. The group then stays without

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.coordinators.groups import rebalance, records
+from kcluster.core.coordinators.groups import rebalance, records, tracing
 from kcluster.core.coordinators.groups.consumer import classic, conversion
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
@@ -32,6 +32,7 @@ from kcluster.core.coordinators.groups.group import (
     add_repetition,
     is_repeated_too_often,
 )
+from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
@@ -154,6 +155,7 @@ def _join(
     group.protocol_type = request.protocol_type
     group.add(member)
     shard.deadlines.add(turn, NEW_MEMBER_JOIN_MS, member)
+    tracing.joined(member, turn)
     rebalance.rebalance_or_join(shard, group, turn, f"{member_id} joined")
 
 
@@ -178,6 +180,7 @@ def _check_room(shard: GroupShard, group: Group, request: JoinGroupRequest, turn
         shard.deadlines.remove(pending)
         rebalance.join_if_complete(shard, group, turn)
     elif member is not None:
+        tracing.removed(member, MemberChange.NO_ROOM, turn)
         rebalance.remove(shard, group, member, turn, "the group has too many members")
     raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
@@ -216,6 +219,7 @@ def _join_again(
                 rebalance_timeout_ms=_rebalance_timeout_ms(request),
                 protocols=protocols,
             )
+            tracing.joined_again(member, protocols, request.reason or "", turn)
             group.change_terms(member, terms)
             if is_repeated_too_often(member.join):
                 rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
@@ -257,6 +261,7 @@ def _replace_static(
         protocols,
     )
     group.change_terms(member, terms)
+    tracing.came_back(member, turn)
     rebalance.renew_session(shard, member, turn)
     # If a rebalance begins or another client takes its place before the write is committed, that
     # answers this request.
@@ -272,6 +277,7 @@ def _replace_static(
             rebalance.refuse_join(member, later, error)
             return
         member.join = None
+        tracing.assigned(shard, group, later)
         response = rebalance.joined(group, member)
         if version >= SKIPS_ASSIGNMENT_VERSION:
             # The response says that the member leads the group, but has nothing to assign

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core import traces
-from kcluster.core.coordinators.groups import records
+from kcluster.core.coordinators.groups import records, tracing
 from kcluster.core.coordinators.groups.group import (
     AnswerSync,
     Group,
@@ -26,6 +26,7 @@ from kcluster.core.coordinators.groups.group import (
     is_repeated_too_often,
 )
 from kcluster.core.purgatory import Waiter
+from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import counted
@@ -81,7 +82,9 @@ class SyncDue(Waiter):
             return
         group.deadline = None
         late = [group.members[id] for id in sorted(group.not_synced) if id in group.members]
+        waited_ms = group.rebalance_timeout_ms
         for member in late:
+            tracing.removed(member, MemberChange.SYNCED_TOO_LATE, turn, waited_ms=waited_ms)
             _take_out(self.shard, group, member, turn)
         if late:
             _rebalance(self.shard, group, turn, f"{counted(len(late), 'member')} did not sync")
@@ -105,6 +108,7 @@ def _disarm(shard: GroupTable, group: Group) -> None:
 
 def renew_session(shard: GroupTable, member: Member, turn: Turn) -> None:
     """Begin a new session, because the member has sent a request."""
+    member.heard_ms = turn.now_ms
     shard.deadlines.remove(member)
     silence_ms = shard.deadlines.silence_ms(turn, member.session_timeout_ms, member.heartbeat_ms)
     shard.deadlines.add(turn, silence_ms, member)
@@ -117,6 +121,7 @@ def session_expired(shard: GroupTable, group: Group, member: Member, turn: Turn)
         # The member waits for an answer, and sends no heartbeats meanwhile.
         renew_session(shard, member, turn)
         return
+    tracing.removed(member, MemberChange.SESSION_EXPIRED, turn)
     remove(shard, group, member, turn, "its session has expired")
 
 
@@ -195,7 +200,7 @@ def _rebalance(shard: GroupTable, group: Group, turn: Turn, cause: str) -> None:
     group.not_synced.clear()
     was_empty = group.is_empty
     group.enter(GroupState.PREPARING_REBALANCE, turn.wall_ms)
-    turn.trace(traces.GroupRebalancing(group.id, group.generation, cause))
+    turn.trace(traces.GroupRebalancing(group.id, group.generation, traces.clipped(cause)))
     delay_ms = shard.settings.initial_rebalance_delay_ms
     if was_empty and delay_ms > 0:
         group.is_initial = True
@@ -227,7 +232,9 @@ def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
         return
     _disarm(shard, group)
     late = [m for m in group.members.values() if m.join is None and m.instance_id is None]
+    waited_ms = group.rebalance_timeout_ms
     for member in late:
+        tracing.removed(member, MemberChange.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
         _take_out(shard, group, member, turn)
     if group.members and not group.elect_joined_leader():
         # Only absent static members are left. They return, or their sessions expire.
@@ -239,6 +246,11 @@ def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
     )
     for member in group.members.values():
         member.is_new = False
+        member.is_absent = member.join is None
+        if member.is_absent:
+            tracing.absent(member, waited_ms, turn)
+    if group.is_empty:
+        tracing.assigned(shard, group, turn)
     if late or group.is_empty:
         _write_members(shard, group, turn)
     for member in group.members.values():
@@ -337,6 +349,7 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
         group.settled = generation
         group.enter(GroupState.STABLE, later.wall_ms)
         later.trace(traces.GroupStable(group.id, generation, len(group.members)))
+        tracing.assigned(shard, group, later)
         for member in group.members.values():
             if member.sync is not None:
                 renew_session(shard, member, later)
@@ -413,6 +426,7 @@ def leave(
         # An administrator names a static member by its instance (KIP-345).
         member_id = group.static.get(instance_id, "")
     member = group.find(member_id, instance_id)
+    tracing.removed(member, MemberChange.LEFT, turn, reason)
     remove(shard, group, member, turn, f"it left: {reason}" if reason else "it left")
 
 

@@ -89,6 +89,7 @@ class Leave:
     name: str
     id: str | None = None
     instance: str | None = None
+    reason: str = ""
 
 
 @dataclass
@@ -389,7 +390,7 @@ class Story:
     def _leave(self, event: Leave) -> None:
         def act() -> None:
             instance = event.instance or self.instances.get(event.name)
-            rebalance.leave(self.shard, self.id, self._id(event), instance, "", self.turn)
+            rebalance.leave(self.shard, self.id, self._id(event), instance, event.reason, self.turn)
             self.heard.append(Ok(event.name))
 
         self._try(event.name, act)

@@ -6,5 +6,6 @@ Begin with `heartbeat.py`, which handles the only request that members send, and
     group, member, records, draft    the state of a group, and how decisions change it
     reconcile, assignors, patterns   assigning partitions, and moving them between members
     clocks                           sessions and rebalance timeouts
+    tracing                          traces that explain a rebalance
     classic, conversion              classic members; a group that changes its protocol
 """

@@ -248,6 +248,8 @@ def leave(
         answer(later, error, outcomes)
 
     if leaving:
-        transitions.fence(shard, group, leaving.values(), turn, "it left", done)
+        reason = identities[0].reason
+        cause = f"it left: {reason}" if reason else "it left"
+        transitions.fence(shard, group, leaving.values(), turn, cause, done)
     else:
         done(turn, ErrorCode.NONE)

@@ -38,6 +38,7 @@ from kcluster.core.coordinators.groups.consumer.records import (
 )
 from kcluster.core.coordinators.groups.group import Group, GroupState
 from kcluster.core.coordinators.groups.group import Member as ClassicMember
+from kcluster.core.coordinators.groups.handovers import handovers_of
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.consumer_protocol import (
@@ -173,6 +174,8 @@ def _end_classic(shard: GroupTable, classic: Group, group: ConsumerGroup, turn: 
     rebalance.abandon(shard, classic, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     for member in group.classic_members:
         assert member.classic is not None
+        known = classic.members.get(member.id)
+        group.heard_ms[member.id] = known.heard_ms if known is not None else turn.now_ms
         clocks.start(
             shard,
             group,
@@ -231,6 +234,8 @@ def downgrade(
     clocks.stop_all(shard, group)
     group.is_dead = True
     shard.groups[group.id] = classic
+    if rebalances:
+        classic.handovers = handovers_of(group)
     turn.trace(traces.GroupConverted(group.id, "classic", len(classic.members)))
     for each in classic.members.values():
         rebalance.renew_session(shard, each, turn)

@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from kcluster.core.coordinators.groups.consumer.member import Member, MemberState, Part
+from kcluster.core.coordinators.groups.handovers import Handovers
 from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
@@ -139,6 +140,9 @@ class ConsumerGroup:
         self.facts = Facts()
         self.offsets = offsets if offsets is not None else Offsets()
         self.clocks: dict[tuple[str, ClockKind], Clock] = {}
+        self.heard_ms: dict[str, int] = {}
+        """{member id: when its session was last renewed}"""
+        self.handovers: Handovers | None = None
         self.is_stale = True
         """Topics may have changed since the last target assignment."""
         self.written_end = 0

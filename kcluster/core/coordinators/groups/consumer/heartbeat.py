@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
+from kcluster.core.coordinators.groups.consumer import clocks, conversion, tracing, transitions
 from kcluster.core.coordinators.groups.consumer.draft import Draft
 from kcluster.core.coordinators.groups.consumer.group import ClockKind
 from kcluster.core.coordinators.groups.consumer.member import (
@@ -260,4 +260,5 @@ def _leave(
     with Draft(shard, group) as draft:
         away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
         draft.add(current_entry(group.id, away))
+        draft.then.append(lambda later: tracing.went_away(shard, group, member, later))
         draft.commit(turn, done)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core import traces
-from kcluster.core.coordinators.groups.consumer import clocks, conversion, patterns
+from kcluster.core.coordinators.groups.consumer import clocks, conversion, patterns, tracing
 from kcluster.core.coordinators.groups.consumer.assignors import Spec, assign
 from kcluster.core.coordinators.groups.consumer.draft import Draft
 from kcluster.core.coordinators.groups.consumer.group import (
@@ -87,6 +87,7 @@ def static_member(draft: Draft, member_id: str, instance_id: str, *, is_classic:
         target_entry(group.id, member_id, target),
         current_entry(group.id, member),
     )
+    draft.then.append(lambda later: tracing.came_back(draft.shard, group, old, later))
     if old_id != member_id:
         draft.then.append(lambda later: clocks.stop_all_of(draft.shard, group, old_id))
     return member
@@ -119,6 +120,7 @@ def advance_group(
         if is_new or said.topics != before.topics or said.pattern != before.pattern:
             has_changed = True
             cause = f"{said.id} joined" if is_new else f"{said.id} subscribes to other topics"
+            draft.then.append(lambda later: tracing.subscribed(group, said, later, is_new=is_new))
     if has_changed or group.is_stale:
         _resolve_patterns(draft, turn, sees)
         bump_epoch(draft, turn, cause, always=has_changed)
@@ -137,6 +139,7 @@ def advance_group(
     if moved != member or is_new:
         draft.add(current_entry(id, moved))
         draft.then.append(lambda later: _watch(draft.shard, group, moved, later))
+        draft.then.append(lambda later: tracing.moved(draft.shard, group, before, moved, later))
     return moved
 
 
@@ -161,11 +164,12 @@ def bump_epoch(draft: Draft, turn: Turn, cause: str, *, always: bool) -> None:
     group = draft.group
     hashed = metadata_hash(group.subscribed_topics(), draft.shard.image())
     if hashed != group.facts.metadata_hash and not always:
-        always, cause = True, "its topics have changed"
+        always, cause = True, traces.TOPICS_CHANGED
     if always:
         epoch = group.epoch + 1 & 0x7FFFFFFF
         draft.add(epoch_entry(group.id, epoch, hashed))
-        draft.then.append(lambda later: later.trace(traces.GroupEpoch(group.id, epoch, cause)))
+        trace = traces.GroupEpoch(group.id, epoch, traces.clipped(cause))
+        draft.then.append(lambda later: later.trace(trace))
 
 
 def _assign(draft: Draft, turn: Turn) -> None:
@@ -200,6 +204,7 @@ def _assign(draft: Draft, turn: Turn) -> None:
 
 def renew_session(shard: GroupTable, group: ConsumerGroup, member: Member, turn: Turn) -> None:
     """Begin a new session, because the member has sent a request."""
+    group.heard_ms[member.id] = turn.now_ms
     session_ms = shard.settings.session_timeout_of(group.id)
     if member.classic is not None:
         session_ms = member.classic.session_timeout_ms
@@ -261,6 +266,7 @@ def fence(
     told = done if done is not None else lambda later, error: None
     if conversion.may_downgrade(shard, group, {member.id for member in gone}):
         conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, told)
+        tracing.removed(shard, group, gone, cause, turn)
         return
     with Draft(shard, group) as draft:
         for member in gone:
@@ -268,12 +274,14 @@ def fence(
         wanted = {each.pattern for each in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
             draft.add(pattern_entry(group.id, pattern, None))
+        draft.then.append(lambda later: tracing.removed(shard, group, gone, cause, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
 
         def let_go(later: Turn) -> None:
             for member in gone:
                 clocks.stop_all_of(shard, group, member.id)
+            tracing.settle_if_over(shard, group, later)
 
         draft.then.append(let_go)
         draft.commit(turn, told)

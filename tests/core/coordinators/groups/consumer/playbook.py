@@ -214,10 +214,14 @@ class ConsumerStory(playbook.Story):
     def _leave(self, event: Leave) -> None:
         group = self.shard.find_consumer(self.id)
         if group is None:
-            rebalance.leave(self.shard, self.id, self._id(event), event.instance, "", self.turn)
+            rebalance.leave(
+                self.shard, self.id, self._id(event), event.instance, event.reason, self.turn
+            )
             self.heard.append(Ok(event.name))
             return
-        identity = MemberIdentity(member_id=self._id(event), group_instance_id=event.instance)
+        identity = MemberIdentity(
+            member_id=self._id(event), group_instance_id=event.instance, reason=event.reason
+        )
 
         def answer(turn: Turn, error: ErrorCode, outcomes: list[MemberResponse]) -> None:
             code = error or ErrorCode(outcomes[0].error_code)

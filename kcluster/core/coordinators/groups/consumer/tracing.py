@@ -1,0 +1,93 @@
+"""Tells `Handovers` when the members of a consumer group stop and resume reading.
+
+A member stops reading a partition when it is told to give it up, and reads all others without a
+pause (KIP-848). Call these functions when the records of a decision are appended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core.coordinators.groups.consumer.conversion import partitions_of
+from kcluster.core.coordinators.groups.consumer.group import (
+    ClockKind,
+    ConsumerGroup,
+    ConsumerGroupState,
+)
+from kcluster.core.coordinators.groups.consumer.member import JOINS, Member, Part
+from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
+from kcluster.core.traces import MemberChange
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.table import GroupTable
+    from kcluster.core.turn import Turn
+
+MISSED: Final = {
+    ClockKind.SESSION.value: MemberChange.SESSION_EXPIRED,
+    ClockKind.REBALANCE.value: MemberChange.GAVE_UP_TOO_LATE,
+    ClockKind.JOIN.value: MemberChange.JOINED_TOO_LATE,
+    ClockKind.SYNC.value: MemberChange.SYNCED_TOO_LATE,
+}
+"""By the cause for which a member is removed. With any other cause, it has left; a reason of
+its own then follows a colon."""
+
+
+def subscribed(group: ConsumerGroup, member: Member, turn: Turn, *, is_new: bool) -> None:
+    if is_new:
+        handovers_of(group).change(turn, member, MemberChange.JOINED)
+    else:
+        topics = ", ".join(filter(None, (*member.topics, member.pattern)))
+        handovers_of(group).change(turn, member, MemberChange.SUBSCRIBED, topics)
+
+
+def moved(
+    shard: GroupTable, group: ConsumerGroup, before: Member, member: Member, turn: Turn
+) -> None:
+    """A member has moved one step towards its target."""
+    had = set() if before.epoch == JOINS else set(before.assigned)
+    _stop(shard, group, member, had.difference(member.assigned), turn.now_ms)
+    gained = partitions_of(member.assigned.keys() - had, shard.image())
+    handovers_of(group).resume(turn, member, gained)
+    settle_if_over(shard, group, turn)
+
+
+def went_away(shard: GroupTable, group: ConsumerGroup, member: Member, turn: Turn) -> None:
+    handovers_of(group).change(turn, member, MemberChange.WENT_AWAY)
+    _stop(shard, group, member, member.assigned, turn.now_ms)
+
+
+def came_back(shard: GroupTable, group: ConsumerGroup, old: Member, turn: Turn) -> None:
+    """A static member has taken the place of `old`."""
+    heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
+    waited_ms = -1 if old.is_away else turn.now_ms - heard_ms
+    handovers_of(group).change(turn, old, MemberChange.CAME_BACK, "", waited_ms)
+    _stop(shard, group, old, old.assigned, heard_ms)
+
+
+def removed(
+    shard: GroupTable, group: ConsumerGroup, members: Iterable[Member], cause: str, turn: Turn
+) -> None:
+    reason = cause.partition(": ")[2]
+    left = MemberChange.POLLED_TOO_LATE if is_poll_timeout(reason) else MemberChange.LEFT
+    kind = MISSED.get(cause, left)
+    for member in members:
+        heard_ms = group.heard_ms.pop(member.id, turn.now_ms)
+        waited_ms = -1 if kind == MemberChange.LEFT else member.rebalance_timeout_ms
+        if kind == MemberChange.SESSION_EXPIRED:
+            waited_ms = turn.now_ms - heard_ms
+        handovers_of(group).change(turn, member, kind, reason, waited_ms)
+        _stop(shard, group, member, member.assigned, turn.now_ms - max(waited_ms, 0))
+
+
+def settle_if_over(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
+    if group.state in (ConsumerGroupState.STABLE, ConsumerGroupState.EMPTY):
+        members, partitions = len(group.members), len(group.facts.holders)
+        handovers_of(group).settle(turn, group.epoch, members, partitions, shard.log.tp.partition)
+        group.handovers = None
+
+
+def _stop(
+    shard: GroupTable, group: ConsumerGroup, member: Member, parts: Iterable[Part], at_ms: int
+) -> None:
+    handovers_of(group).stop(member, partitions_of(parts, shard.image()), at_ms)

@@ -1,0 +1,165 @@
+"""Traces who changes a group, which partitions move, and for how long nobody reads them.
+
+    a member gives a partition up     --stop-->  nobody reads it  --resume-->  a member has it
+    or sends its last request                           '--settle--> no member wants it
+
+`kcluster why group:NAME` shows these traces. Nothing else depends on them, and no record stores
+this state: a new group coordinator begins without it. `tracing.py` calls it for classic groups, and
+`consumer/tracing.py` for those of the consumer protocol.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final, NamedTuple, Protocol
+
+from kcluster.core import traces
+from kcluster.core.turn import Turn
+from kcluster.model import TopicPartition, member_name
+
+CHANGES_MAX: Final = 20
+"""How many changes of each kind have a trace in one rebalance. The others are counted."""
+MOVES_MAX: Final = 40
+"""How many `PartitionsMoved` one rebalance has. The partitions of further ones are counted."""
+NUMBERS_MAX: Final = 100
+"""How many partitions one `PartitionsMoved` lists."""
+
+
+class Named(Protocol):
+    """A member of either kind of group."""
+
+    @property
+    def id(self) -> str: ...
+    @property
+    def client_id(self) -> str: ...
+    @property
+    def instance_id(self) -> str | None: ...
+
+
+class Stop(NamedTuple):
+    """Which member has read a partition last, and until when."""
+
+    member: str
+    at_ms: int
+
+
+NEVER_READ: Final = Stop("", -1)
+
+
+def name_of(member: Named) -> str:
+    return traces.clipped(member_name(member.id, member.client_id, member.instance_id))
+
+
+def is_poll_timeout(reason: str) -> bool:
+    """Whether a classic member leaves because of `max.poll.interval.ms`, which it has sent as its
+    rebalance timeout (KIP-62). Java's consumer says "consumer poll timeout has expired."."""
+    return "poll" in reason
+
+
+class Handovers:
+    """What has happened in one rebalance. A group has this only while it rebalances."""
+
+    def __init__(self, group_id: str) -> None:
+        self._group = traces.clipped(group_id)
+        self._unread: dict[TopicPartition, Stop] = {}
+        self._resumed: dict[TopicPartition, int] = {}
+        """The partitions that members have got, with the ms for which nobody has read them; -1 when
+        no member is known to have had them before."""
+        self._changes: Counter[str] = Counter()
+        self._moves = 0
+        self._unlisted = 0
+        """The number of partitions that have moved without a trace."""
+
+    def change(
+        self, turn: Turn, member: Named, kind: str, detail: str = "", waited_ms: int = -1
+    ) -> None:
+        """Trace what a member has done: see `traces.MemberChanged`."""
+        self._changes[kind] += 1
+        if self._changes[kind] <= CHANGES_MAX:
+            id, detail = traces.clipped(member.id), traces.clipped(detail)
+            turn.trace(
+                traces.MemberChanged(self._group, name_of(member), id, kind, detail, waited_ms)
+            )
+
+    def stop(self, member: Named, partitions: Iterable[TopicPartition], at_ms: int) -> None:
+        """The member has read these partitions until `at_ms`."""
+        stop = Stop(name_of(member), at_ms)
+        for tp in partitions:
+            self._unread.setdefault(tp, stop)
+
+    def has_stopped(self, member: Named) -> bool:
+        """Whether partitions of this member wait for another one."""
+        name = name_of(member)
+        return any(stop.member == name for stop in self._unread.values())
+
+    def resume(self, turn: Turn, member: Named, partitions: Iterable[TopicPartition]) -> None:
+        """The member has got these partitions."""
+        name, resumed = name_of(member), self._resumed
+        moved = {}
+        for tp in partitions:
+            stop = self._unread.pop(tp, NEVER_READ)
+            if stop is NEVER_READ:
+                resumed.setdefault(tp, -1)
+            else:
+                resumed[tp] = max(resumed.get(tp, 0), 0) + turn.now_ms - stop.at_ms
+            if stop.member != name:
+                moved[tp] = stop
+        self._trace_moves(turn, moved, name)
+
+    def settle(
+        self, turn: Turn, generation: int, members: int, partitions: int, offsets_partition: int
+    ) -> None:
+        """End the rebalance. The members have `partitions` partitions in all."""
+        self._trace_moves(turn, self._unread, "")
+        had = [ms for tp, ms in self._resumed.items() if tp not in self._unread]
+        pauses = [ms for ms in had if ms >= 0]
+        turn.trace(
+            traces.GroupSettled(
+                self._group,
+                generation,
+                members,
+                partitions,
+                undisturbed=max(0, partitions - len(had)),
+                paused=len(pauses),
+                shortest_pause_ms=min(pauses, default=0),
+                longest_pause_ms=max(pauses, default=0),
+                unlisted_changes=sum(max(0, n - CHANGES_MAX) for n in self._changes.values()),
+                unlisted_partitions=self._unlisted,
+                offsets_partition=offsets_partition,
+            )
+        )
+
+    def _trace_moves(self, turn: Turn, moved: dict[TopicPartition, Stop], to_member: str) -> None:
+        if self._moves >= MOVES_MAX:
+            self._unlisted += len(moved)
+            return
+        numbers: dict[tuple[Stop, str], list[int]] = {}
+        for (topic, number), stop in moved.items():
+            numbers.setdefault((stop, topic), []).append(number)
+        for (stop, topic), found in sorted(numbers.items()):
+            self._moves += 1
+            if self._moves > MOVES_MAX:
+                self._unlisted += len(found)
+                continue
+            unread_ms = -1 if stop is NEVER_READ else turn.now_ms - stop.at_ms
+            listed = sorted(found)[:NUMBERS_MAX]
+            turn.trace(
+                traces.PartitionsMoved(
+                    self._group, stop.member, to_member, traces.clipped(topic), listed, len(found),
+                    unread_ms,
+                )
+            )  # fmt: skip
+
+
+class Rebalancing(Protocol):
+    """A group of either kind."""
+
+    id: str
+    handovers: Handovers | None
+
+
+def handovers_of(group: Rebalancing) -> Handovers:
+    if group.handovers is None:
+        group.handovers = Handovers(group.id)
+    return group.handovers

@@ -1,0 +1,123 @@
+"""Tells `Handovers` when the members of a classic group stop and resume reading.
+
+    eager protocol         A member gives up all its partitions before it joins again.
+    cooperative protocol   It goes on reading those that its subscription names as owned. It gives
+                           up those that its next assignment lacks, and joins once more (KIP-429).
+
+The assignments are decoded only for this. Those that cannot be decoded count as empty.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from kcluster.core.coordinators.groups.group import Group, Member, Protocols
+from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
+from kcluster.core.traces import MemberChange
+from kcluster.core.turn import Turn
+from kcluster.errors import RemoteProtocolError
+from kcluster.model import TopicPartition
+from kcluster.wire import consumer_protocol
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.table import GroupTable
+
+T = TypeVar("T")
+
+EAGER: Final = frozenset({"range", "roundrobin", "sticky"})
+"""With these assignors, members give up all partitions, whichever they name as owned."""
+
+
+def joined(member: Member, turn: Turn) -> None:
+    handovers_of(member.group).change(turn, member, MemberChange.JOINED)
+    member.reads, member.heard_ms = set(), turn.now_ms
+
+
+def joined_again(member: Member, protocols: Protocols, reason: str, turn: Turn) -> None:
+    """Call this before the member gets its new `protocols`. `reason` is that of KIP-800."""
+    group = member.group
+    handovers = handovers_of(group)
+    before = member.metadata(group.protocol)
+    said = next((data for name, data in protocols if name == group.protocol), before)
+    topics = consumer_protocol.subscribed_topics
+    if said != before and (new := _read(group, topics, said)) != _read(group, topics, before):
+        handovers.change(turn, member, MemberChange.SUBSCRIBED, ", ".join(sorted(new)))
+    elif group.is_stable and handovers.has_stopped(member):
+        handovers.change(turn, member, MemberChange.GAVE_UP)
+    elif group.may_rebalance:
+        handovers.change(turn, member, MemberChange.JOINED_AGAIN, reason)
+    owned = set() if group.protocol in EAGER else _read(group, _owned, said)
+    _stop(member, turn.now_ms, owned)
+
+
+def came_back(member: Member, turn: Turn) -> None:
+    """A static member has restarted. Call this before its session is renewed."""
+    waited_ms = turn.now_ms - member.heard_ms
+    handovers_of(member.group).change(turn, member, MemberChange.CAME_BACK, "", waited_ms)
+    _stop(member, member.heard_ms)
+    member.is_absent = False
+
+
+def absent(member: Member, waited_ms: int, turn: Turn) -> None:
+    """A static member stays in the group, although it has not joined again."""
+    handovers_of(member.group).change(turn, member, MemberChange.ABSENT, "", waited_ms)
+    _stop(member, min(member.heard_ms, turn.now_ms - waited_ms))
+
+
+def removed(member: Member, kind: str, turn: Turn, reason: str = "", waited_ms: int = -1) -> None:
+    """`waited_ms` is the timeout that the member has missed, unless that is its session's."""
+    if kind == MemberChange.SESSION_EXPIRED:
+        waited_ms = turn.now_ms - member.heard_ms
+    elif kind == MemberChange.LEFT and is_poll_timeout(reason):
+        kind, waited_ms = MemberChange.POLLED_TOO_LATE, member.rebalance_timeout_ms
+    handovers_of(member.group).change(turn, member, kind, reason, waited_ms)
+    until_ms = turn.now_ms if waited_ms < 0 else min(member.heard_ms, turn.now_ms - waited_ms)
+    _stop(member, until_ms)
+
+
+def assigned(shard: GroupTable, group: Group, turn: Turn) -> None:
+    """The group is stable or empty. Its rebalance ends, unless partitions still wait for a second
+    round of the cooperative protocol, or for an absent member."""
+    handovers = handovers_of(group)
+    count, is_over = 0, True
+    gains = []
+    for member in group.members.values():
+        given = _read(group, consumer_protocol.decode_assignment, member.assignment)
+        count += len(given)
+        if member.is_absent:
+            is_over = False
+            continue
+        if member.reads is not None:
+            if lost := member.reads - given:
+                handovers.stop(member, lost, turn.now_ms)
+                is_over = False
+            gains.append((member, given - member.reads))
+            member.reads = None
+    for member, gained in gains:
+        handovers.resume(turn, member, gained)
+    if is_over:
+        handovers.settle(turn, group.generation, len(group.members), count, shard.log.tp.partition)
+        group.handovers = None
+
+
+def _stop(member: Member, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
+    """The member has read until `at_ms`, and goes on only with the partitions `kept`."""
+    reads = member.reads
+    if reads is None:
+        reads = _read(member.group, consumer_protocol.decode_assignment, member.assignment)
+    member.reads = reads.intersection(kept)
+    handovers_of(member.group).stop(member, reads - member.reads, at_ms)
+
+
+def _owned(subscription: bytes) -> list[TopicPartition]:
+    return consumer_protocol.decode_subscription(subscription).owned
+
+
+def _read(group: Group, decode: Callable[[bytes], list[T]], data: bytes) -> set[T]:
+    if group.protocol_type != consumer_protocol.PROTOCOL_TYPE:
+        return set()
+    try:
+        return set(decode(data))
+    except RemoteProtocolError:
+        return set()

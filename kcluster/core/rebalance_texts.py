@@ -1,0 +1,88 @@
+"""Puts the traces that explain a rebalance into words, for events and for `kcluster why`."""
+
+from __future__ import annotations
+
+from kcluster.core import traces as t
+from kcluster.model import counted, time_text
+
+MEMBER_CHANGES = {
+    t.MemberChange.JOINED: "joined",
+    t.MemberChange.JOINED_AGAIN: "asked for a rebalance",
+    t.MemberChange.SUBSCRIBED: "changed its subscription",
+    t.MemberChange.GAVE_UP: "gave up partitions, which began the second round",
+    t.MemberChange.LEFT: "left",
+    t.MemberChange.POLLED_TOO_LATE: "left after {} without a poll (max.poll.interval.ms)",
+    t.MemberChange.SESSION_EXPIRED: "was removed after {} without a heartbeat (session timeout)",
+    t.MemberChange.JOINED_TOO_LATE: "was removed: it did not join again in {} (rebalance timeout)",
+    t.MemberChange.SYNCED_TOO_LATE: (
+        "was removed: it did not ask for its assignment in {} (rebalance timeout)"
+    ),
+    t.MemberChange.GAVE_UP_TOO_LATE: (
+        "was removed: it did not give up partitions in {} (rebalance timeout)"
+    ),
+    t.MemberChange.NO_ROOM: "was removed: the group has too many members (group.max.size)",
+    t.MemberChange.WENT_AWAY: "left, and keeps its partitions as a static member",
+    t.MemberChange.ABSENT: (
+        "did not join again in {} (rebalance timeout), and gets partitions as a static member"
+    ),
+    t.MemberChange.CAME_BACK: "came back as a static member",
+}
+"""By the `change` of a trace. Its `waited_ms` takes the place of the braces."""
+
+RANGES_SHOWN = 8
+"""How many ranges of partitions a text names. The other partitions are counted."""
+
+
+def span_text(ms: int) -> str:
+    """12 ms, 6.0 s, 5m3s."""
+    if ms < 1000:
+        return f"{ms} ms"
+    return f"{ms / 1000:.1f} s" if ms < 120_000 else time_text(ms // 1000 * 1000)
+
+
+def member_text(trace: t.MemberChanged) -> str:
+    what = MEMBER_CHANGES.get(trace.change, "changed").format(span_text(trace.waited_ms))
+    if trace.change == t.MemberChange.SUBSCRIBED:
+        what += f" to {trace.detail or 'no topics'}"
+    elif trace.detail and trace.change != t.MemberChange.POLLED_TOO_LATE:
+        what += f', saying "{trace.detail}"'
+    elif trace.change == t.MemberChange.LEFT:
+        # librdkafka and kafka-python give none, and the consumer protocol has no field for it.
+        what += " without a reason (closed, or exceeded max.poll.interval.ms)"
+    return f"{trace.member} {what}"
+
+
+def move_text(trace: t.PartitionsMoved) -> str:
+    """Such as "orders-0..2,5 went from a to b, unread for 12 ms"."""
+    ranges: list[list[int]] = []
+    for number in trace.partitions:
+        if ranges and ranges[-1][1] == number - 1:
+            ranges[-1][1] = number
+        else:
+            ranges.append([number, number])
+    del ranges[RANGES_SHOWN:]
+    numbers = ",".join(f"{low}..{high}" if low < high else str(low) for low, high in ranges)
+    what = f"{trace.of_topic}-{numbers}"
+    if more := trace.count - sum(high - low + 1 for low, high in ranges):
+        what += f" and {more:,} more"
+    if not trace.from_member:
+        return f"{what} went to {trace.to_member}"
+    if not trace.to_member:
+        return f"{what} went from {trace.from_member} to no member"
+    unread = span_text(trace.unread_ms)
+    return f"{what} went from {trace.from_member} to {trace.to_member}, unread for {unread}"
+
+
+def pause_text(trace: t.GroupSettled) -> str:
+    """For how long nobody has read how many partitions."""
+    if not trace.partitions:
+        return "no member has a partition" if trace.members else "nobody reads from then on"
+    if not trace.paused:
+        return "no member had to stop reading"
+    shortest, longest = span_text(trace.shortest_pause_ms), span_text(trace.longest_pause_ms)
+    time = longest if shortest == longest else f"{shortest} to {longest}"
+    which = f"{trace.paused:,} of {counted(trace.partitions, 'partition')}"
+    if trace.paused == trace.partitions:
+        which = f"all {trace.paused:,} partitions" if trace.paused > 1 else "the only partition"
+    rest = f"; {trace.undisturbed:,} had no pause" if trace.undisturbed else ""
+    return f"{which} went unread for {time}{rest}"

@@ -1,0 +1,278 @@
+"""The rebalances of a group with their causes, as `kcluster why group:NAME` shows them. No I/O.
+
+The two rounds of a cooperative rebalance are one rebalance here, and so are all epochs through
+which a group of the consumer protocol goes until each member has its partitions. Journals of older
+releases have no `MemberTrace`, so their rebalances have only a cause and a duration.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kcluster.core import traces as t
+from kcluster.core.rebalance_texts import member_text, move_text, pause_text, span_text
+from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition, counted, printable
+from kcluster.observe.causes import Change, explain
+from kcluster.observe.event_traces import trace_of
+from kcluster.observe.process_history import Clock
+from kcluster.wire.events import ClusterEvent, first_after_loss
+
+TYPES: Final = frozenset({"group", "member"})
+"""The types of the events about groups."""
+
+TOO_LATE: Final = frozenset(
+    {
+        t.MemberChange.POLLED_TOO_LATE, t.MemberChange.SESSION_EXPIRED, t.MemberChange.ABSENT,
+        t.MemberChange.JOINED_TOO_LATE, t.MemberChange.SYNCED_TOO_LATE,
+        t.MemberChange.GAVE_UP_TOO_LATE,
+    }
+)  # fmt: skip
+
+
+class Step(msgspec.Struct, frozen=True):
+    at_ms: int
+    """Wall clock."""
+    kind: str
+    """One of `MemberChange`; or, without a member: topics, coordinator, converted or other."""
+    text: str
+    member: str = ""
+    member_id: str = ""
+    detail: str = ""
+    waited_ms: int = -1
+    """These four are those of `MemberChanged`."""
+
+
+class Move(msgspec.Struct, frozen=True):
+    """See `PartitionsMoved`."""
+
+    at_ms: int
+    text: str
+    from_member: str
+    to_member: str
+    topic: str
+    partitions: list[int]
+    count: int
+    unread_ms: int
+
+
+class Entry(msgspec.Struct):
+    """One rebalance, or something that has happened to the group between two of them."""
+
+    kind: str
+    """rebalance; or restart (of a static member, without a rebalance), coordinator or deleted."""
+    at_ms: int
+    ended_ms: int | None = None
+    """None when no end is stored."""
+    generation: int | None = None
+    """The generation or group epoch that it has led to."""
+    members: int | None = None
+    steps: list[Step] = []
+    moves: list[Move] = []
+    reading: dict[str, int] | None = None
+    """The numbers of `GroupSettled`; None when they are not stored."""
+    summary: list[str] = []
+    """For how long nobody has read, in words."""
+
+    @property
+    def is_detailed(self) -> bool:
+        return any(step.member for step in self.steps)
+
+    @property
+    def is_unfinished(self) -> bool:
+        return self.ended_ms is None and self.is_detailed
+
+
+class GroupHistory(msgspec.Struct, frozen=True):
+    group: str
+    is_whole: bool
+    """Whether the journal still has its oldest events."""
+    journal_begins_ms: int
+    entries: list[Entry]
+
+
+def is_about(event: ClusterEvent, group: str) -> bool:
+    return event.type in TYPES and event.fields.get("group") in (group, t.clipped(group))
+
+
+def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> GroupHistory:
+    """`events` are in journal order."""
+    own = [(event, trace_of(event)) for event in events if is_about(event, group)]
+    places = [trace.offsets_partition for _, trace in own if isinstance(trace, t.GroupSettled)]
+    led = explain(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock) if places else None
+    elections = [each for each in led.changes if each.kind == "leader"] if led else []
+    traces = {event.seq: trace for event, trace in own}
+    reader = _Reader([event for event in events if event.type == "topic"], clock)
+    merged: Iterable[Change | ClusterEvent] = heapq.merge(
+        elections, (event for event, _ in own), key=attrgetter("at_ms")
+    )
+    for each in merged:
+        if isinstance(each, Change):
+            reader.elected(each)
+        else:
+            reader.apply(each, traces[each.seq])
+    first = first_after_loss(events)
+    begins_ms = first.at_ms if first else events[0].at_ms if events else 0
+    return GroupHistory(group, first is None, begins_ms, reader.entries)
+
+
+class _Reader:
+    def __init__(self, topic_events: Sequence[ClusterEvent], clock: Clock) -> None:
+        self.entries: list[Entry] = []
+        self._topic_events = topic_events
+        self._clock = clock
+        self._open: Entry | None = None
+        """The last rebalance, until it is settled. It may have an end already, which a second round
+        takes back."""
+        self._has_members = False
+        self._settled_ms: int | None = None
+        """When the group last settled with members. Partitions that came later are new to it."""
+        self._has_lost_times = False
+        """Whether the open rebalance has begun at another group coordinator."""
+
+    def apply(self, event: ClusterEvent, trace: object) -> None:
+        at_ms = event.at_ms
+        match trace:
+            case t.MemberChanged(_, member, id, kind, detail, waited_ms):
+                entry = self._running(at_ms, continues=kind == t.MemberChange.GAVE_UP)
+                if kind in (t.MemberChange.WENT_AWAY, t.MemberChange.CAME_BACK) and not entry.steps:
+                    entry.kind = "restart"
+                text = printable(member_text(trace))
+                entry.steps.append(Step(at_ms, kind, text, member, id, detail, waited_ms))
+            case t.GroupRebalancing(_, _, cause) | t.GroupEpoch(_, _, cause):
+                self._began(at_ms, cause, is_epoch=isinstance(trace, t.GroupEpoch))
+            case t.GroupConverted(_, protocol):
+                text = f"the group changed to the {protocol} protocol"
+                self._running(at_ms).steps.append(Step(at_ms, "converted", text))
+            case t.GroupAssigned(_, epoch, members):
+                entry = self._running(at_ms)
+                entry.generation, entry.members = epoch, members
+            case t.GroupStable(_, generation, members):
+                self._end(at_ms, generation, members)
+            case t.GroupGeneration(_, generation, 0):
+                self._end(at_ms, generation, 0)
+            case t.PartitionsMoved():
+                self._moved(at_ms, trace)
+            case t.GroupSettled():
+                self._settled(at_ms, trace)
+            case t.GroupDeleted():
+                self.entries.append(Entry("deleted", at_ms, at_ms))
+                self._open, self._has_members = None, False
+
+    def elected(self, change: Change) -> None:
+        """The partition of `__consumer_offsets` that has the group has got another leader."""
+        what = f"broker {change.leader} became the group coordinator"
+        if change.leader == NO_LEADER:
+            what = "the group had no coordinator"
+        step = Step(change.at_ms, "coordinator", ": ".join([what, *change.causes]))
+        if self._open is not None and self._open.ended_ms is None:
+            self._open.steps.append(step)
+            self._has_lost_times = True
+        elif self._has_members:
+            self.entries.append(Entry("coordinator", step.at_ms, step.at_ms, steps=[step]))
+
+    def _running(self, at_ms: int, *, continues: bool = False) -> Entry:
+        """The rebalance that is in progress. `continues`: an event belongs to the last one even if
+        that has an end."""
+        if self._open is None or (self._open.ended_ms is not None and not continues):
+            self._open, self._has_lost_times = Entry("rebalance", at_ms), False
+            self.entries.append(self._open)
+        self._open.ended_ms = None
+        return self._open
+
+    def _began(self, at_ms: int, cause: str, *, is_epoch: bool) -> None:
+        if is_epoch and self._open is not None and not self._open.is_detailed:
+            self._open = None  # Older releases have not traced the end.
+        entry = self._running(at_ms)
+        entry.kind = "rebalance"
+        if cause == t.TOPICS_CHANGED:
+            entry.steps.append(Step(at_ms, "topics", cause))
+        elif cause and not entry.is_detailed:
+            entry.steps.append(Step(at_ms, "other", printable(cause)))
+
+    def _end(self, at_ms: int, generation: int, members: int) -> Entry:
+        entry = self._running(at_ms, continues=True)
+        entry.ended_ms, entry.generation, entry.members = at_ms, generation, members
+        self._has_members = members > 0
+        return entry
+
+    def _moved(self, at_ms: int, trace: t.PartitionsMoved) -> None:
+        entry = self._open or self._running(at_ms)
+        entry.moves.append(
+            Move(
+                at_ms, printable(move_text(trace)), trace.from_member, trace.to_member,
+                trace.of_topic, trace.partitions, trace.count, trace.unread_ms,
+            )
+        )  # fmt: skip
+        if trace.from_member or self._settled_ms is None:
+            return
+        for event in self._topic_events:
+            if event.topic == trace.of_topic and self._settled_ms < event.at_ms <= at_ms:
+                step = Step(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
+                if step not in entry.steps:
+                    others = [each for each in entry.steps if each.text != t.TOPICS_CHANGED]
+                    entry.steps = sorted([step, *others], key=attrgetter("at_ms"))
+
+    def _settled(self, at_ms: int, trace: t.GroupSettled) -> None:
+        before = self.entries[-2] if len(self.entries) > 1 else None
+        entry = self._end(at_ms, trace.generation, trace.members)
+        left_out = ("group", "generation", "members", "offsets_partition")
+        entry.reading = {
+            name: getattr(trace, name) for name in trace.__struct_fields__ if name not in left_out
+        }
+        if trace.unlisted_changes:
+            entry.summary.append(f"and {counted(trace.unlisted_changes, 'more change')} of members")
+        if trace.unlisted_partitions:
+            entry.summary.append(
+                f"and {counted(trace.unlisted_partitions, 'more partition')} moved"
+            )
+        if before is not None and before.members == 0 and before.ended_ms and trace.partitions:
+            empty = span_text(max(0, entry.at_ms - before.ended_ms))
+            entry.summary.append(f"nobody had read for {empty}: the group had no members")
+        if trace.paused or trace.undisturbed or not trace.partitions:
+            lost = ", counted from the change of the group coordinator"
+            entry.summary.append(pause_text(trace) + lost * self._has_lost_times)
+        self._open, self._settled_ms = None, at_ms if trace.members else None
+
+
+# --- words --------------------------------------------------------------------------------
+
+
+class Said(NamedTuple):
+    """A line about an entry."""
+
+    at_ms: int | None
+    kind: str
+    """head, step, late (a step in which a member was too late), move or summary."""
+    text: str
+
+
+def lines_of(entry: Entry) -> Iterator[Said]:
+    """The first line says what the entry is. The others have its details in the order of time."""
+    if entry.kind == "coordinator":
+        yield Said(entry.at_ms, "head", entry.steps[0].text)
+        return
+    yield Said(entry.at_ms, "head", _head(entry))
+    steps = [Said(s.at_ms, "late" if s.kind in TOO_LATE else "step", s.text) for s in entry.steps]
+    moves = [Said(move.at_ms, "move", move.text) for move in entry.moves]
+    yield from heapq.merge(steps, moves, key=attrgetter("at_ms"))
+    yield from (Said(None, "summary", text) for text in entry.summary)
+
+
+def _head(entry: Entry) -> str:
+    if entry.kind == "deleted":
+        return "the group was deleted"
+    parts = ["restart without a rebalance" if entry.kind == "restart" else "rebalance"]
+    if entry.is_unfinished:
+        return f"{parts[0]}, not finished"
+    if entry.generation is not None and entry.kind == "rebalance":
+        parts[0] += f" to generation {entry.generation}"
+    if entry.members is not None:
+        parts.append(counted(entry.members, "member") if entry.members else "no members")
+    if entry.ended_ms is not None:
+        parts.append(f"took {span_text(max(0, entry.ended_ms - entry.at_ms))}")
+    return ", ".join(parts)

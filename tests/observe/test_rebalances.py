@@ -1,0 +1,220 @@
+"""What `kcluster why group:NAME` says about groups that a real group coordinator has traced."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from kcluster.core import traces as t
+from kcluster.core.coordinators.groups import handovers
+from kcluster.model import OFFSETS_TOPIC, TopicPartition
+from kcluster.observe.rebalances import explain_group, lines_of
+from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
+from kcluster.wire.events import from_line, to_line
+from tests.client.made_up_journal import MadeUpJournal, clock
+from tests.core.coordinators.groups.consumer.playbook import ConsumerStory, Heart, Topics
+from tests.core.coordinators.groups.playbook import Beat, Join, Leave, Sync, Wait
+
+
+class Traced(ConsumerStory):
+    """Writes the traces to a journal, and ignores the answers."""
+
+    def __init__(self) -> None:
+        self.journal = MadeUpJournal()
+        super().__init__()
+
+    def play(self, *events: Any) -> Traced:
+        for event in events:
+            (self >> event).forget()
+        return self
+
+    def _take(self) -> None:
+        self.journal.by(self.turn.now_ms, 1, *self.turn.traces)
+        super()._take()
+
+    def last(self) -> list[str]:
+        return said(self.journal)[-1]
+
+
+def said(journal: MadeUpJournal) -> list[list[str]]:
+    """The lines of each entry, with the members named by their client ids alone."""
+    events = [from_line(to_line(event, 1)) for event in journal.events]
+    return [
+        [" ".join(w for w in _words(line.text) if w[0] != "…").replace(" ,", ",") for line in lines]
+        for lines in map(lines_of, explain_group(events, "g", clock).entries)
+    ]
+
+
+def _words(text: str) -> list[str]:
+    return text.replace(", ", " , ").split()
+
+
+def orders(*numbers: int) -> list[TopicPartition]:
+    return [TopicPartition("orders", number) for number in numbers]
+
+
+def assign(**given: tuple[int, ...]) -> list[Sync]:
+    """The requests of all members, of which a is the leader."""
+    parts = {name: encode_assignment(orders(*numbers)) for name, numbers in given.items()}
+    return [Sync(name, parts if name == "a" else {}) for name in given]
+
+
+def cooperative(name: str, *owned: int) -> Join:
+    metadata = encode_subscription(Subscription(["orders"], orders(*owned)))
+    return Join(name, ["cooperative-sticky"], metadata=metadata)
+
+
+def two_members(instance: str | None = None, **timeouts: Any) -> Traced:
+    a, b = Join("a", **timeouts), Join("b", instance=instance, **timeouts)
+    return Traced().play(a, b, a, *assign(a=(0, 1), b=(2, 3)))
+
+
+def test_with_the_eager_protocol_all_partitions_are_unread_from_the_join_of_their_member() -> None:
+    group = Traced().play(Join("a"), *assign(a=(0, 1, 2, 3)))
+    group.play(Join("b"), Wait(500), Join("a"), Wait(20), *assign(a=(0, 1), b=(2, 3)))
+    assert group.last() == [
+        "rebalance to generation 2, 2 members, took 520 ms",
+        "b joined",
+        "orders-2..3 went from a to b, unread for 20 ms",
+        "all 4 partitions went unread for 20 ms",
+    ]
+
+
+def test_the_rounds_of_a_cooperative_rebalance_are_one_and_stop_only_what_moves() -> None:
+    group = Traced().play(cooperative("a"), *assign(a=(0, 1, 2, 3)), cooperative("b"))
+    group.play(cooperative("a", 0, 1, 2, 3), Wait(30), *assign(a=(0, 1), b=()))
+    group.play(cooperative("a", 0, 1), Wait(400), cooperative("b"), *assign(a=(0, 1), b=(2, 3)))
+    assert group.last() == [
+        "rebalance to generation 3, 2 members, took 430 ms",
+        "b joined",
+        "a gave up partitions, which began the second round",
+        "orders-2..3 went from a to b, unread for 400 ms",
+        "2 of 4 partitions went unread for 400 ms; 2 had no pause",
+    ]
+
+
+def test_the_partitions_of_a_killed_member_are_unread_from_its_last_heartbeat() -> None:
+    group = two_members().play(Wait(1000), Beat("b"), Wait(5000), Beat("a"), Wait(5000))
+    assert group.last()[0] == "rebalance, not finished"
+    group.play(Wait(2000), Join("a"), *assign(a=(0, 1, 2, 3)))
+    assert group.last()[1:] == [
+        "b was removed after 10.0 s without a heartbeat (session timeout)",
+        "orders-2..3 went from b to a, unread for 12.0 s",
+        "all 4 partitions went unread for 0 ms to 12.0 s",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("reason", "what", "unread"),
+    [
+        ("consumer poll timeout has expired.", "after 4.0 s without a poll (max.poll", "4.0 s"),
+        ("done\x1b[2J {}", 'left, saying "done\\x1b[2J {}"', "0 ms"),
+        ("", "left without a reason", "0 ms"),
+    ],
+)
+def test_a_member_that_leaves_is_late_only_if_it_says_so(
+    reason: str, what: str, unread: str
+) -> None:
+    group = two_members(rebalance_ms=4000).play(Wait(5000), Beat("b"), Leave("b", reason=reason))
+    _, step, move, _ = group.play(Join("a"), *assign(a=(0, 1, 2, 3))).last()
+    assert what in step
+    assert move.endswith(f"unread for {unread}")
+
+
+def test_a_new_subscription_and_a_member_that_misses_the_rebalance_timeout_are_named() -> None:
+    group = two_members(rebalance_ms=4000)
+    group.play(Join("a", topics=["orders", "x"], rebalance_ms=4000), Wait(4000), *assign(a=(0, 1)))
+    assert group.last()[1:4] == [
+        "a changed its subscription to orders, x",
+        "b was removed: it did not join again in 4.0 s (rebalance timeout)",
+        "orders-2..3 went from b to no member",
+    ]
+
+
+def test_a_static_member_that_restarts_stops_only_its_own_partitions() -> None:
+    group = two_members("one").play(Wait(3000), Join("b", instance="one", id=""))
+    assert group.last() == [
+        "restart without a rebalance, 2 members, took 0 ms",
+        "one came back as a static member",
+        "2 of 4 partitions went unread for 3.0 s; 2 had no pause",
+    ]
+
+
+def test_what_an_absent_static_member_is_assigned_stays_unread() -> None:
+    group = two_members("one", rebalance_ms=4000).play(Join("a", rebalance_ms=4000), Wait(4000))
+    group.play(*assign(a=(0, 1), b=(2, 3))[:1], Wait(3000), Join("b", instance="one", id=""))
+    assert group.last()[-1] == "all 4 partitions went unread for 4.0 s to 7.0 s"
+
+
+def test_the_time_without_members_counts_for_the_next_rebalance() -> None:
+    group = Traced().play(Join("a"), *assign(a=(0,)), Leave("a"), Wait(3000))
+    group.play(Join("a", id=""), *assign(a=(0,)))
+    assert group.last()[-1] == "nobody had read for 3.0 s: the group had no members"
+
+
+def test_an_assignment_that_cannot_be_decoded_counts_as_empty() -> None:
+    group = Traced().play(Join("a", metadata=b"?"), Sync("a", {"a": b"\0\0\x7f"}))
+    assert group.play(Join("a", metadata=b"??"), Sync("a")).state == "Stable"
+    assert group.last()[-1] == "no member has a partition"
+
+
+def test_with_the_consumer_protocol_only_partitions_that_move_are_unread() -> None:
+    group = Traced().play(Heart("a"), Heart("b"), Wait(100), Heart("a"), Wait(10), Heart("a"))
+    assert group.play(Wait(200), Heart("b")).last() == [
+        "rebalance to generation 2, 2 members, took 310 ms",
+        "b joined",
+        "orders-2..3 went from a to b, unread for 210 ms",
+        "2 of 4 partitions went unread for 210 ms; 2 had no pause",
+    ]
+    group.play(Wait(30_000), Heart("a"), Wait(15_000), Wait(1000), Heart("a"))
+    assert group.last()[1:3] == [
+        "b was removed after 45.0 s without a heartbeat (session timeout)",
+        "orders-2..3 went from b to a, unread for 46.0 s",
+    ]
+
+
+def test_new_partitions_are_named_as_the_cause() -> None:
+    group = Traced().play(Heart("a"), Wait(100))
+    group.journal.coordinator(group.turn.now_ms, t.PartitionsAdded("orders", 4, 6))
+    assert group.play(Topics({"orders": 6}), Heart("a")).last()[1:] == [
+        "topic orders: 2 partitions added, 6 in total",
+        "orders-4..5 went to a",
+        "no member had to stop reading",
+    ]
+
+
+def test_a_new_group_coordinator_is_named_with_its_cause() -> None:
+    group = two_members()
+    journal, place = group.journal, group.log.tp.partition
+    journal.killed(5000, 1)
+    elected = t.Elected(OFFSETS_TOPIC, place, 1, 2, 1, "isr", t.Cause.PROCESS_ENDED)
+    journal.coordinator(5004, t.BrokerFenced(1, t.Cause.PROCESS_ENDED), elected)
+    [line] = group.last()
+    assert line.startswith("broker 2 became the group coordinator: broker 1 was fenced")
+    assert line.endswith("SIGKILL by kill-broker")
+
+
+def test_the_events_of_a_large_rebalance_are_bounded_and_count_the_rest() -> None:
+    names = [f"{number:03}{'x' * 2000}" for number in range(60)]
+    group = Traced().play(Join("a"), *assign(a=tuple(range(9000))), *map(Join, names), Join("a"))
+    given = {name: encode_assignment(orders(*range(at, 9000, 60))) for at, name in enumerate(names)}
+    lines = group.play(Sync("a", given)).last()
+    assert len(lines) == 1 + handovers.CHANGES_MAX + handovers.MOVES_MAX + 3
+    assert lines[-3:-1] == ["and 40 more changes of members", "and 3,000 more partitions moved"]
+    assert max(len(to_line(event, 1)) for event in group.journal.events) < 2000
+
+
+def test_a_journal_of_an_older_release_gives_causes_and_durations() -> None:
+    journal = MadeUpJournal()
+    journal.by(
+        0, 1, t.GroupRebalancing("g", 0, "a-1 joined"), t.GroupGeneration("g", 1, 1, "range")
+    )
+    journal.by(40, 1, t.GroupStable("g", 1, 1), t.GroupStable("other", 7, 7))
+    for epoch in (2, 3):
+        journal.by(99, 1, t.GroupEpoch("g", epoch, "b joined"), t.GroupAssigned("g", epoch, 2, ""))
+    assert said(journal) == [
+        ["rebalance to generation 1, 1 member, took 40 ms", "a-1 joined"],
+        ["rebalance to generation 2, 2 members", "b joined"],
+        ["rebalance to generation 3, 2 members", "b joined"],
+    ]

@@ -1,0 +1,52 @@
+"""The rebalances on the page of a group."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from kcluster.processes.journal import Journal
+from kcluster.tui import group_rebalances
+from kcluster.tui.app import Top
+from kcluster.tui.group_members import StartedMembers
+from kcluster.tui.lines import plain, width_of
+from kcluster.tui.pages.group import OneGroup, RebalanceRows
+from kcluster.tui.view import View
+from kcluster.wire.events import ClusterEvent
+from tests.core.coordinators.groups.playbook import Leave
+from tests.observe.test_rebalances import two_members
+from tests.tui import examples, group_examples
+
+
+def test_the_journal_is_read_again_only_for_a_new_event_of_the_group(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(group_rebalances, "READING_SHARE", 0)
+    group, journal = two_members(), Journal(tmp_path, 1)
+    events, reader = group.journal.events, group_rebalances.GroupJournal("g")
+    journal.append(events)
+    first, written = reader.find(tmp_path, events), len(events)
+    group.play(Leave("b"))
+    journal.append(events[written:])
+    journal.close()
+    assert reader.find(tmp_path, events[:written]) is first
+    newest = group_rebalances.history_rows(reader.find(tmp_path, events), 100)[0]
+    assert plain(newest).endswith("rebalance, not finished")
+
+
+def test_without_a_journal_the_page_shows_the_texts_of_events_at_each_size(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(View, "is_external", True)
+    top, watch = Top(examples.view_after_a_kill()), group_examples.some()
+    name = next(iter(watch.groups))
+    seen = ClusterEvent(1, 0, 0, -1, 0, "group", "Rebalanced", f"{name} rebalanced: 2 members")
+    top.view.recent_events.extend([seen] * 30 + [replace(seen, text=f"{name}-2 rebalanced")])
+    assert len(RebalanceRows(top.view, name).lines(100)) == 30
+    page = OneGroup(top, watch, StartedMembers(), name)
+    for width, height in ((60, 12), (80, 20), (120, 40)):
+        lines = [plain(line) for line in page.draw(width, height)]
+        assert [width_of(line) for line in lines] == [width] * height
+        assert any(seen.text in line for line in lines) == (height > 12)
