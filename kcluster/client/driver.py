@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
@@ -38,6 +39,9 @@ REASON_CHECK_MS = 250
 
 STEP_MS_MAX = 500
 """A step waits no longer than this, so that Ctrl-C and deadlines are handled in time."""
+
+RESPONSE_OBJECTS_MAX = 4_000_000
+"""Array elements of a response. Metadata has seven for each partition with three replicas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,14 +133,23 @@ class Core(Protocol):
 
 
 class Driver:
-    def __init__(self, core: Core, transport: Transport) -> None:
+    def __init__(
+        self,
+        core: Core,
+        transport: Transport,
+        *,
+        on_unsupported: Callable[[Outgoing], None] | None = None,
+        logs_waits: bool = True,
+    ) -> None:
+        """See `Negotiation` for `on_unsupported`, and LOGGER for `logs_waits`."""
+        self._logs_waits = logs_waits
         self.lock = threading.RLock()
         self._core = core
         self._exchange = core.exchange
         self._explanation = Explanation(core.exchange)
         self._transport = transport
         self._shared = transport if isinstance(transport, SharedTransport) else None
-        self._negotiation = None if transport.is_ours else Negotiation()
+        self._negotiation = None if transport.is_ours else Negotiation(on_unsupported)
         self._unanswered: dict[tuple[int, int], Outgoing] = {}
         """Requests without a response, by (broker id, correlation id)."""
         if hasattr(transport, "state_of"):
@@ -200,7 +213,7 @@ class Driver:
             if not self._transport.is_ours:
                 self._transport.hang_up(broker_id)
                 self._lost(broker_id, "it did not answer in time")
-        if now_ms >= self._next_reason_check_ms:
+        if self._logs_waits and now_ms >= self._next_reason_check_ms:
             self._next_reason_check_ms = now_ms + REASON_CHECK_MS
             self._log_reason(now_ms)
         return self._flush() or bool(events)
@@ -269,7 +282,9 @@ class Driver:
                 ]
             )
             return
-        response = decode(sent.response, frame, sent.version, position)
+        response = decode(
+            sent.response, frame, sent.version, position, objects=RESPONSE_OBJECTS_MAX
+        )
         if isinstance(response, MetadataResponse):
             for broker in response.brokers:
                 self._transport.learn(broker.node_id, broker.host, broker.port)

@@ -11,6 +11,7 @@ Sources: KIP-35, KIP-511.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -40,7 +41,10 @@ class _Pending:
 
 
 class Negotiation:
-    def __init__(self) -> None:
+    def __init__(self, on_unsupported: Callable[[Outgoing], None] | None = None) -> None:
+        """`on_unsupported` is called with each request that its broker does not support. Without
+        it, such a request raises ApiError."""
+        self._on_unsupported = on_unsupported
         self._served: dict[int, dict[int, tuple[int, int]]] = {}
         """(lowest, highest) supported version, by connection and API key."""
         self._pending: dict[int, _Pending] = {}
@@ -51,8 +55,7 @@ class Negotiation:
         Raises ApiError when the broker does not support the request."""
         broker = request.broker_id
         if broker in self._served:
-            self._lower(request)
-            return [request]
+            return [request] if self._lower(request) else []
         pending = self._pending.get(broker)
         if pending is not None:
             pending.waiting.append(request)
@@ -80,20 +83,21 @@ class Negotiation:
             code = ErrorCode(response.error_code)
             raise ApiError(code, f"broker {broker} refuses ApiVersions requests: {code.name}")
         self._served[broker] = served
-        for request in pending.waiting:
-            self._lower(request)
-        return pending.waiting
+        return [request for request in pending.waiting if self._lower(request)]
 
     def lost(self, broker: int) -> None:
         self._served.pop(broker, None)
         self._pending.pop(broker, None)
 
-    def _lower(self, request: Outgoing) -> None:
-        """Set the highest version that both sides support. Raises ApiError if there is none."""
+    def _lower(self, request: Outgoing) -> bool:
+        """Set the highest version that both sides support. Returns whether there is one."""
         api = api_of(request.request)
         low, high = self._served[request.broker_id].get(api.key, (0, -1))
         version = min(request.version, high)
         if version < max(low, api.versions.low, LOWEST.get(api.key, 0)):
+            if self._on_unsupported is not None:
+                self._on_unsupported(request)
+                return False
             raise ApiError(
                 ErrorCode.UNSUPPORTED_VERSION,
                 f"broker {request.broker_id} does not support {api.name}"
@@ -102,6 +106,7 @@ class Negotiation:
                 f" {low}-{high}",
             )
         request.version = version
+        return True
 
 
 def _api_versions(broker: int, version: int) -> Outgoing:

@@ -214,6 +214,11 @@ class PendingRequests:
             self._silent.add(pending.broker_id)
             pending.done(None, now_ms)
 
+    @property
+    def has_silent(self) -> bool:
+        """Whether `take_silent` would return a connection."""
+        return bool(self._silent)
+
     def take_silent(self) -> list[int]:
         """The connections on which a request has timed out since the last call.
 

@@ -33,8 +33,6 @@ def problems(
     """Descriptions of all problems, the worst first. `answered` has the ids of the brokers that
     have answered."""
     found = []
-    if partitions.offline:
-        found.append(f"{counted(partitions.offline, 'partition')} without a leader")
     for info in description.processes:
         name = f"broker {info.state.id}" if info.state.id != COORDINATOR else "the coordinator"
         if info.state.state != "running":
@@ -49,7 +47,18 @@ def problems(
                 found.append(f"{name} is fenced")
             elif info.state.id not in answered:
                 found.append(f"{name} runs but does not answer: see its log")
-    found += shortages
+    found = partition_problems(partitions, [*found, *shortages])
+    if image is None:
+        found.append("leaders and ISRs are unknown: no process could be asked for the metadata")
+    return found
+
+
+def partition_problems(partitions: PartitionCounts, of_brokers: list[str]) -> list[str]:
+    """The problems of partitions together with those of brokers, the worst first."""
+    found = []
+    if partitions.offline:
+        found.append(f"{counted(partitions.offline, 'partition')} without a leader")
+    found += of_brokers
     if failed := partitions.failed_logs:
         found.append(
             f"{counted(len(failed), 'failed log')}; restart-broker repairs them: {failed[0]}"
@@ -58,6 +67,4 @@ def problems(
         found.append(f"{counted(under, 'partition')} with fewer in-sync replicas than assigned")
     if partitions.lossy:
         found.append(f"{counted(partitions.lossy, 'partition')} in which records may be missing")
-    if image is None:
-        found.append("leaders and ISRs are unknown: no process could be asked for the metadata")
     return found

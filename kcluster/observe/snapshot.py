@@ -169,7 +169,16 @@ class ExternalStatus(msgspec.Struct, frozen=True):
     controller: int | None = None
     """The id of the active controller, which need not be a broker."""
     unknown: dict[str, str] = {}
-    """The parts that are empty, such as "sizes", each with the reason."""
+    """The parts that are empty, such as "sizes", each with the reason. A part can also be empty
+    for some brokers or topics only. The parts are "offsets", "follower lag", "sizes", "settings",
+    "controller", "reassignments", "ELR", "transactions", "fenced brokers", "ISR" and "groups"."""
+    offsets_every_ms: int = 0
+    """The time between two looks at the offsets of a partition that is not visible."""
+    records_per_s: dict[str, dict[int, float]] = {}
+    """How fast high watermarks rise, by topic and partition. A partition is left out until its
+    offsets were seen twice."""
+    silent: dict[int, str] = {}
+    """The brokers that the cluster lists but that do not answer this client, with the reason."""
 
 
 class ClusterSnapshot(msgspec.Struct, frozen=True):

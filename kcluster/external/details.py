@@ -1,0 +1,150 @@
+"""The questions about sizes, settings, the controller, reassignments and eligible leaders."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from kcluster.external.asking import (
+    DENIALS,
+    REFUSALS,
+    REFUSED_MS,
+    Ask,
+    Question,
+    Refused,
+    Unsupported,
+    check,
+    lacks,
+)
+from kcluster.external.known import Known, Partition
+from kcluster.model import counted
+from kcluster.observe.snapshot import MIN_ISR
+from kcluster.wire.messages import describe_quorum_request as quorum
+from kcluster.wire.messages import describe_topic_partitions as described
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
+from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
+from kcluster.wire.messages.describe_log_dirs import DescribeLogDirsRequest
+from kcluster.wire.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
+
+OF_CLUSTER: Final = "DESCRIBE on the cluster"
+
+SETTINGS_LOOKS: Final = 30
+"""The settings of a topic are asked for once in so many looks at the metadata."""
+TOPICS_PER_REQUEST: Final = 200
+
+TOPIC_RESOURCE: Final = 2
+SET_FOR_TOPIC: Final = 1
+LEADER_AND_ISR: Final = 4
+"""The key of a request that only brokers with ZooKeeper have."""
+
+
+def sizes(known: Known, id: int) -> Question:
+    broker = known.brokers[id]
+    response = yield Ask(DescribeLogDirsRequest(topics=None), len(known.partitions))
+    check(response.error_code, OF_CLUSTER)
+    if not response.results:
+        # Up to version 2, and on Redpanda, this is the answer to a user without the right.
+        raise Refused(f"brokers name no directories: the user may lack the right {OF_CLUSTER}")
+    # Redpanda lists tiered storage as a directory, which has the local records once more.
+    local = [d for d in response.results if not (d.error_code or d.log_dir.startswith("remote://"))]
+    found: Counter[Partition] = Counter()
+    for directory in local:
+        for partition, entry in known.answered(directory.topics):
+            if not entry.is_future_key:
+                found[partition] += entry.partition_size
+    for partition, size in found.items():
+        if partition.sizes.get(id) != size:
+            partition.sizes[id], partition.status = size, None
+    # Directories with equal figures are on one file system.
+    disks = {(each.total_bytes, each.usable_bytes) for each in local if each.total_bytes > 0}
+    if disks:
+        broker.disk_free = sum(free for _, free in disks)
+        broker.disk_used = sum(total - free for total, free in disks)
+
+
+def settings(known: Known, _: int) -> Question:
+    due = [name for name, topic in known.topics.items() if topic.settings_due_ms <= known.now_ms]
+    for first in range(0, len(due), TOPICS_PER_REQUEST):
+        resources = [
+            DescribeConfigsResource(
+                resource_type=TOPIC_RESOURCE, resource_name=name, configuration_keys=None
+            )
+            for name in due[first : first + TOPICS_PER_REQUEST]
+        ]
+        response = yield Ask(DescribeConfigsRequest(resources=resources), 10 * len(resources))
+        for result in response.results:
+            topic = known.topics.get(result.resource_name)
+            if topic is None:
+                continue
+            if result.error_code in REFUSALS:
+                check(result.error_code, "")
+            topic.hides_settings = result.error_code in DENIALS
+            pause_ms = REFUSED_MS if topic.hides_settings else SETTINGS_LOOKS * known.every_ms
+            topic.settings_due_ms = known.now_ms + pause_ms
+            if result.error_code:
+                continue
+            given = [each for each in result.configs if each.value is not None]
+            topic.settings = {c.name: c.value for c in given if c.config_source == SET_FOR_TOPIC}
+            min_isr = next((c.value for c in given if c.name == MIN_ISR), "")
+            if min_isr.isdecimal() and int(min_isr) != topic.min_isr:
+                topic.min_isr = int(min_isr)
+                for partition in topic.partitions.values():
+                    partition.status = None
+    known.unknown.pop("settings", None)
+    if hidden := sum(topic.hides_settings for topic in known.topics.values()):
+        known.unknown["settings"] = lacks(f"DESCRIBE_CONFIGS on {counted(hidden, 'topic')}")
+
+
+def controller(known: Known, _: int) -> Question:
+    """With KRaft, the controller in Metadata is a random broker, so the quorum is asked."""
+    log = quorum.TopicData(topic_name="__cluster_metadata", partitions=[quorum.PartitionData()])
+    leader = None
+    try:
+        response = yield Ask(quorum.DescribeQuorumRequest(topics=[log]))
+        check(response.error_code, OF_CLUSTER)
+        for partition in (each for topic in response.topics for each in topic.partitions):
+            check(partition.error_code, OF_CLUSTER)
+            leader = partition.leader_id
+    except Unsupported:
+        if not known.is_redpanda:
+            versions = yield Ask(
+                ApiVersionsRequest(client_software_name="kcluster", client_software_version="0")
+            )
+            if all(each.api_key != LEADER_AND_ISR for each in versions.api_keys):
+                raise
+        leader = known.forwarder
+    finally:
+        known.controller = leader if leader is not None and leader >= 0 else None
+
+
+def reassignments(known: Known, _: int) -> Question:
+    response = yield Ask(ListPartitionReassignmentsRequest(timeout_ms=5_000))
+    check(response.error_code, OF_CLUSTER)
+    moving = {
+        p: (e.adding_replicas, e.removing_replicas) for p, e in known.answered(response.topics)
+    }
+    for partition in known.partitions:
+        if partition.adding or partition.removing or partition in moving:
+            partition.adding, partition.removing = moving.get(partition, ([], []))
+            partition.status = None
+
+
+def eligible_leaders(known: Known, _: int) -> Question:
+    """A partition has eligible leaders only while its ISR is below the minimum (KIP-966)."""
+    names = {
+        each.topic
+        for each in known.partitions
+        if each.elr
+        or len(each.described.isr_nodes)
+        < min(len(each.described.replica_nodes), known.topics[each.topic].min_isr or 1 << 15)
+    }
+    topics, cursor = [described.TopicRequest(name=name) for name in sorted(names)], None
+    while topics:
+        request = described.DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)
+        response = yield Ask(request, request.response_partition_limit)
+        for partition, entry in known.answered(response.topics):
+            partition.elr, partition.status = sorted(entry.eligible_leader_replicas or ()), None
+        if response.next_cursor in (None, cursor):
+            return
+        cursor = response.next_cursor
+        topics = [each for each in topics if each.name >= cursor.topic_name]

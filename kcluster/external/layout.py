@@ -1,0 +1,217 @@
+"""The questions about brokers, topics, leaders and ISRs, and the events that their answers show.
+
+Brokers learn of changes at different times. So an older leader epoch of a topic is ignored, and a
+topic counts as deleted only when a second broker misses it, too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Final
+
+from kcluster.errors import ErrorCode
+from kcluster.external.asking import Ask, Question, Unanswered, Unsupported, check
+from kcluster.external.known import Broker, Known, Partition, Topic
+from kcluster.model import counted
+from kcluster.wire.events import isr_text, leader_text, replicas_text
+from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
+from kcluster.wire.messages.metadata import (
+    MetadataRequest,
+    MetadataRequestTopic,
+    MetadataResponse,
+    MetadataResponsePartition,
+    MetadataResponseTopic,
+)
+
+HEARD_MS: Final = 5_000
+"""A broker that has answered nothing for this long gets a request of its own."""
+
+CHANGES_TOLD_MAX: Final = 2_000
+"""So many partitions get events from one look. One more event counts the others."""
+
+
+def _request(names: list[str] | None) -> MetadataRequest:
+    topics = None if names is None else [MetadataRequestTopic(name=name) for name in names]
+    return MetadataRequest(topics=topics, allow_auto_topic_creation=False)
+
+
+def metadata(known: Known, broker: int) -> Question:
+    response: MetadataResponse = yield Ask(_request(None), len(known.partitions) // 4)
+    check(response.error_code, "DESCRIBE")
+    if not response.brokers:
+        raise Unanswered("a broker answers, but it lists no brokers")
+    listed = {each.name for each in response.topics}
+    missing = dict.fromkeys(sorted(known.topics.keys() - listed), 0)
+    if missing:
+        # Brokers take turns, since one of them may lag behind for long. Only this request, with
+        # names, tells a deleted topic from one that the user may not see.
+        others = [id for id, each in known.brokers.items() if each.answers and id != broker]
+        second = others[known.now_ms // known.every_ms % len(others)] if others else broker
+        with contextlib.suppress(Unanswered):
+            named = yield Ask(_request(list(missing)), len(missing), second)
+            missing |= {each.name: each.error_code for each in named.topics if each.name in missing}
+    is_first = known.cluster_id is None
+    known.cluster_id, known.forwarder = response.cluster_id or "", response.controller_id
+    if known.is_redpanda:
+        # Redpanda's src/v/kafka/server/handlers/metadata.cc
+        known.unknown["ISR"] = "Redpanda reports all replicas as in sync"
+    _take_brokers(known, response, is_first=is_first)
+    for name, code in missing.items():
+        if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            known.note("topic", "TopicDeleted", "deleted", name)
+            del known.topics[name]
+        elif code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            known.note("topic", "TopicHidden", "hidden: the user may not describe it", name)
+            del known.topics[name]
+    changes = [
+        change
+        for each in response.topics
+        if each.name and each.partitions
+        for change in _take_topic(known, each.name, each, is_first=is_first)
+    ]
+    for partition, before in changes[:CHANGES_TOLD_MAX]:
+        _tell(known, partition, before)
+    if len(changes) > CHANGES_TOLD_MAX:
+        more = counted(len(changes) - CHANGES_TOLD_MAX, "more partition")
+        known.note("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
+    if changes:
+        known.wanted |= {"ELR", "reassignments"}
+    known.partitions = [
+        partition
+        for _, topic in sorted(known.topics.items())
+        for _, partition in sorted(topic.partitions.items())
+    ]
+    assigned = {id for each in known.partitions for id in each.described.replica_nodes}
+    # A broker that has no replicas and is not registered was removed from the cluster.
+    kept = assigned | {id for id, b in known.brokers.items() if b.is_listed or b.is_fenced}
+    known.brokers = {id: known.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
+
+
+def _take_brokers(known: Known, response: MetadataResponse, *, is_first: bool) -> None:
+    before = {id for id, each in known.brokers.items() if each.is_listed}
+    listed = {each.node_id: each for each in response.brokers}
+    for id in sorted(before - listed.keys()):
+        gone = known.brokers[id]
+        gone.is_listed, gone.answers, gone.silence, gone.heard_ms = False, False, "", None
+        text = "left the cluster: it was stopped, fenced or removed"
+        known.note("broker", "BrokerFenced", text, broker=id, broker_id=id)
+    for id, each in listed.items():
+        if id not in before and not is_first:
+            text = "is back in the cluster" if id in known.brokers else "joined the cluster"
+            known.note("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
+        broker = known.brokers.setdefault(id, Broker())
+        broker.host, broker.port, broker.rack = each.host, each.port, each.rack
+        broker.is_listed, broker.is_fenced = True, False
+    if before != listed.keys():
+        known.wanted |= {"fenced brokers", "controller"}
+        known.change_all()
+
+
+def _take_topic(
+    known: Known, name: str, described: MetadataResponseTopic, *, is_first: bool
+) -> list[tuple[Partition, MetadataResponsePartition]]:
+    """Returns the partitions that have changed, each with its former description."""
+    topic, id = known.topics.get(name), described.topic_id
+    if topic is not None and any(id) and any(topic.id) and id != topic.id:
+        known.note("topic", "TopicDeleted", "deleted, and created again", name)
+        topic = None
+    if topic is None:
+        topic = known.topics[name] = Topic(id)
+    topic.id, count, changes = id if any(id) else topic.id, len(topic.partitions), []
+    for now in described.partitions:
+        now.isr_nodes.sort()
+        partition = topic.partitions.get(now.partition_index)
+        if partition is None:
+            topic.partitions[now.partition_index] = Partition(name, now.partition_index, now)
+        # Without an id, a lower epoch can be that of a topic that was created again.
+        elif now != partition.described and not (
+            any(id) and 0 <= now.leader_epoch < partition.described.leader_epoch
+        ):
+            changes.append((partition, partition.described))
+            partition.described, partition.status = now, None
+    total = len(topic.partitions)
+    if not any(id) and len(described.partitions) < total:
+        topic.partitions = {
+            each.partition_index: topic.partitions[each.partition_index]
+            for each in described.partitions
+        }
+    if total > count and not is_first:
+        known.wanted.add("settings")
+        if count:
+            text = f"{counted(total - count, 'partition')} added, {total:,} in total"
+            known.note("topic", "PartitionsAdded", text, name, before=count, partitions=total)
+        else:
+            factor = len(described.partitions[0].replica_nodes)
+            text = f"appeared: {counted(total, 'partition')}, replication factor {factor}"
+            known.note(
+                "topic", "TopicCreated", text, name, partitions=total, replication_factor=factor
+            )
+    return changes
+
+
+def _tell(known: Known, partition: Partition, before: MetadataResponsePartition) -> None:
+    now, key = partition.described, (partition.topic, partition.number)
+    if now.replica_nodes != before.replica_nodes:
+        old, new = before.replica_nodes, now.replica_nodes
+        text = f"replicas {replicas_text(old)} → {replicas_text(new)}"
+        known.note("reassign", "ReplicasChanged", text, *key, before=old, replicas=new)
+    if now.leader_id != before.leader_id:
+        text = f"leader {leader_text(before.leader_id)} → {leader_text(now.leader_id)}"
+        if now.leader_epoch >= 0:
+            text += f", epoch {now.leader_epoch}"
+        # Redpanda's epoch is a Raft term, which also rises with elections that nobody wins.
+        unseen = now.leader_epoch - before.leader_epoch - 1
+        if unseen > 0 and before.leader_epoch >= 0 and not known.is_redpanda:
+            text += f", {counted(unseen, 'epoch')} not seen"
+        known.note(
+            "election", "Elected", text, *key, before=before.leader_id, leader=now.leader_id,
+            leader_epoch=now.leader_epoch,
+        )  # fmt: skip
+    elif 0 <= before.leader_epoch < now.leader_epoch and now.replica_nodes == before.replica_nodes:
+        text = f"epoch {before.leader_epoch} → {now.leader_epoch}"
+        text += f", leader {leader_text(now.leader_id)} at both looks"
+        known.note("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
+    if now.isr_nodes != before.isr_nodes and not known.is_redpanda:
+        old, new = before.isr_nodes, now.isr_nodes
+        event = "IsrShrunk" if set(old) - set(new) else "IsrExpanded"
+        known.note("isr", event, f"{isr_text(old)} → {isr_text(new)}", *key, before=old, isr=new)
+
+
+def presence(known: Known, id: int) -> Question:
+    """Whether a broker answers this client. A killed one stays listed for about 10 s."""
+    broker = known.brokers[id]
+    if broker.answers and broker.heard_ms is not None and known.now_ms < broker.heard_ms + HEARD_MS:
+        return
+    silence = ""
+    try:
+        yield Ask(_request([]))
+    except Unanswered as error:
+        silence = str(error)
+    if not broker.is_listed:
+        return
+    if silence and broker.answers:
+        known.note("broker", "BrokerSilent", f"does not answer: {silence}", broker=id)
+    elif broker.silence and not silence:
+        known.note("broker", "BrokerAnswers", "answers again", broker=id)
+    if bool(silence) != bool(broker.silence):
+        known.change_all()
+        known.wanted.add("controller")
+    broker.answers, broker.silence = not silence, silence
+
+
+def fenced_brokers(known: Known, _: int) -> Question:
+    """Which of the brokers that Metadata leaves out are registered (KIP-1073, Kafka 4.0). Without
+    an answer they count as gone, so an older cluster lacks nothing."""
+    try:
+        response = yield Ask(DescribeClusterRequest(include_fenced_brokers=True))
+    except Unsupported:
+        return
+    check(response.error_code, "DESCRIBE on the cluster")
+    for broker in known.brokers.values():
+        broker.is_fenced = False
+    for each in response.brokers:
+        if each.is_fenced:
+            broker = known.brokers.setdefault(each.broker_id, Broker())
+            if not broker.is_listed:
+                broker.host, broker.port, broker.rack = each.host, each.port, each.rack
+                broker.is_fenced = True

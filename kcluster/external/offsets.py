@@ -1,0 +1,206 @@
+"""The questions about offsets, the lag of followers, rates and open transactions.
+
+Each round asks for the visible partitions, and for the next slice of all others. All brokers get
+their requests for the same partitions at the same time, so that log end offsets can be compared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from kcluster.errors import ErrorCode
+from kcluster.external.asking import DENIALS, Ask, Question, Refused, check, lacks
+from kcluster.external.known import Known, Partition
+from kcluster.observe.held_back import HeldBack
+from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
+from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
+from kcluster.wire.messages.list_offsets import (
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsTopic,
+)
+from kcluster.wire.messages.list_transactions import ListTransactionsRequest
+
+ROUND_MS: Final = 2_000
+SLICE: Final = 400
+"""The number of partitions in a round, besides the visible ones."""
+
+FOLLOWERS_AGAIN_MS: Final = 60_000
+"""When followers refuse to tell their offsets, they are asked again after this time."""
+
+LATEST, EARLIEST = -1, -2
+CONSUMER, ANY_REPLICA = -1, -2
+"""Replica ids. With the second, followers answer too, and tell their log end offset
+(`ListOffsetsRequest.DEBUGGING_REPLICA_ID`). The `offset_lag` of DescribeLogDirs is no substitute:
+it stays 0 for a follower that is behind."""
+
+
+def slices(known: Known) -> int:
+    """The number of rounds in which each partition is asked for once."""
+    return max(1, -(-len(known.partitions) // SLICE))
+
+
+def offsets(known: Known, id: int) -> Question:
+    broker, round = known.brokers[id], known.now_ms // ROUND_MS
+    count = slices(known)
+    # A slow broker misses rounds, and then gets their slices, too.
+    missed = count if broker.offsets_round is None else min(count, round - broker.offsets_round)
+    turns = {(round - back) % count for back in range(missed)}
+    own = [
+        each
+        for index, each in enumerate(known.partitions)
+        if id in each.described.replica_nodes
+        and (index // SLICE in turns or (each.topic, each.number) in known.visible)
+    ]
+    broker.offsets_round = round
+    replicated = [each for each in own if len(each.described.replica_nodes) > 1]
+    if replicated and known.now_ms >= known.followers_due_ms:
+        # A service may close the connection at this request. The others are then sent next time.
+        if not known.have_followers_answered and broker.has_failed_offsets:
+            _give_up_followers(known)
+        else:
+            broker.has_failed_offsets = True
+            response = yield _ask(replicated, LATEST, replica=ANY_REPLICA)
+            _take_ends(known, id, round, response)
+    broker.has_failed_offsets = False
+    led = [each for each in own if each.described.leader_id == id]
+    if not led:
+        return
+    # In this order, no answer can exceed the next one.
+    starts = _found(known, (yield _ask(led, EARLIEST)))
+    stable = _found(known, (yield _ask(led, LATEST, isolation_level=1)))
+    response = yield _ask(led, LATEST)
+    codes = {entry.error_code for _, entry in known.answered(response.topics)}
+    known.doubts += ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
+    if codes and codes <= DENIALS:
+        raise Refused(lacks("DESCRIBE on topics"))
+    for partition, end in _found(known, response).items():
+        _take_high_watermark(known, partition, end, stable.get(partition))
+        partition.log_start = starts.get(partition, partition.log_start)
+
+
+def _by_topic(partitions: Iterable[Partition]) -> dict[str, list[int]]:
+    numbers: dict[str, list[int]] = {}
+    for each in partitions:
+        numbers.setdefault(each.topic, []).append(each.number)
+    return numbers
+
+
+def _ask(
+    partitions: list[Partition], timestamp: int, replica: int = CONSUMER, isolation_level: int = 0
+) -> Ask:
+    topics = [
+        ListOffsetsTopic(
+            name=name,
+            partitions=[
+                ListOffsetsPartition(partition_index=each, timestamp=timestamp) for each in numbers
+            ],
+        )
+        for name, numbers in _by_topic(partitions).items()
+    ]
+    request = ListOffsetsRequest(replica_id=replica, isolation_level=isolation_level, topics=topics)
+    return Ask(request, len(partitions))
+
+
+def _found(known: Known, response: Any) -> dict[Partition, int]:
+    """The offsets in a response. A partition with an error, as after an election, is left out, and
+    so keeps its last values."""
+    return {
+        partition: entry.offset
+        for partition, entry in known.answered(response.topics)
+        if not entry.error_code and entry.offset >= 0
+    }
+
+
+def _take_ends(known: Known, id: int, round: int, response: Any) -> None:
+    ends = _found(known, response)
+    followed = [p for p, _ in known.answered(response.topics) if p.described.leader_id != id]
+    if any(each in ends for each in followed):
+        known.have_followers_answered, known.followers_due_ms = True, 0
+        known.unknown.pop("follower lag", None)
+    elif followed and not known.have_followers_answered:
+        _give_up_followers(known)
+    for partition, end in ends.items():
+        partition.ends[id], partition.status = (end, round), None
+        leader = partition.ends.get(partition.described.leader_id)
+        if leader is None or leader[1] != round:
+            continue
+        for other, (other_end, other_round) in partition.ends.items():
+            # The last known position counts only for a broker that cannot tell a newer one.
+            broker = known.brokers.get(other)
+            if other_round == round or broker is None or not broker.answers:
+                partition.lags[other] = max(0, leader[0] - other_end)
+
+
+def _give_up_followers(known: Known) -> None:
+    known.unknown["follower lag"] = "followers do not tell their offsets"
+    known.followers_due_ms = known.now_ms + FOLLOWERS_AGAIN_MS
+
+
+def _take_high_watermark(known: Known, partition: Partition, end: int, stable: int | None) -> None:
+    before, passed_ms = partition.high_watermark, known.now_ms - partition.sampled_ms
+    if before is None or end < before:
+        partition.records_per_s = None
+    elif passed_ms >= ROUND_MS // 4:
+        partition.records_per_s = round((end - before) * 1000 / passed_ms, 3)
+    partition.high_watermark, partition.sampled_ms, partition.status = end, known.now_ms, None
+    if stable is None:
+        return
+    was_held = partition.is_held
+    partition.is_held = stable < end and partition.last_stable_offset in (None, stable)
+    partition.last_stable_offset = stable
+    if not partition.is_held:
+        partition.held_back = None
+    elif not was_held:
+        known.wanted.add("transactions")
+
+
+def transactions(known: Known, id: int) -> Question:
+    """Which producers hold back the last stable offsets of this leader's partitions."""
+    held = [
+        each
+        for each in known.partitions
+        if each.is_held and each.held_back is None and each.described.leader_id == id
+    ]
+    if not held:
+        return
+    topics = [TopicRequest(name=name, partition_indexes=n) for name, n in _by_topic(held).items()]
+    response = yield Ask(DescribeProducersRequest(topics=topics), len(held))
+    codes = set()
+    for partition, entry in known.answered(response.topics):
+        codes.add(entry.error_code)
+        for each in entry.active_producers:
+            if partition.is_held and each.current_txn_start_offset == partition.last_stable_offset:
+                partition.held_back = HeldBack(each.producer_id, None, each.last_timestamp)
+                partition.status = None
+                known.wanted.add("transactional ids")
+    if codes & DENIALS:
+        raise Refused(lacks("READ on a topic with an open transaction"))
+
+
+def transactional_ids(known: Known, _: int) -> Question:
+    """Names and ages of the transactions of these producers, if this broker coordinates them."""
+    unnamed = {
+        each.held_back.producer_id
+        for each in known.partitions
+        if each.held_back is not None and each.held_back.transactional_id is None
+    }
+    if not unnamed:
+        return
+    listed = yield Ask(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
+    check(listed.error_code, "DESCRIBE on transactional ids")
+    ids = [each.transactional_id for each in listed.transaction_states]
+    if not ids:
+        return
+    described = yield Ask(DescribeTransactionsRequest(transactional_ids=ids), len(ids))
+    named = {
+        each.producer_id: HeldBack(
+            each.producer_id, each.transactional_id, each.transaction_start_time_ms
+        )
+        for each in described.transaction_states
+        if not each.error_code and each.transaction_start_time_ms > 0
+    }
+    for partition in known.partitions:
+        if partition.held_back is not None and partition.held_back.producer_id in named:
+            partition.held_back, partition.status = named[partition.held_back.producer_id], None

@@ -1,0 +1,294 @@
+"""Decides which question is asked when, and of which broker.
+
+A job is one part of the state at one broker, or at any broker. It runs again some time after it has
+ended, so its rounds never overlap. A connection serves one job at a time: a timeout, which closes
+the connection, then hits no other job. Metadata and offsets use the first connection to a broker,
+and everything that may be slow uses the second. A broker that does not answer gets only the small
+request of `layout.presence`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
+from kcluster.external import details, layout, offsets
+from kcluster.external.asking import REFUSED_MS, Ask, Question, Refused, Unanswered, Unsupported
+from kcluster.external.known import Known
+from kcluster.wire.apis import api_of
+
+QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
+"""The timeouts on the first and on the second connection. They double with each failure."""
+
+DOUBTED_LOOKS: Final = 3
+"""When brokers have denied their leaderships between so many looks in a row, the broker that tells
+the metadata may be cut off from the controller, and another one is asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    name: str
+    question: Callable[[Known, int], Question]
+    looks: int = 1
+    """It is asked once in so many looks at the metadata."""
+    is_of_each_broker: bool = False
+    is_quick: bool = False
+    """Whether it uses the first connection."""
+
+
+METADATA: Final = Part("metadata", layout.metadata, is_quick=True)
+PRESENCE: Final = Part("presence", layout.presence, is_of_each_broker=True, is_quick=True)
+OFFSETS: Final = Part("offsets", offsets.offsets, is_of_each_broker=True, is_quick=True)
+REASSIGNMENTS: Final = Part("reassignments", details.reassignments, 10)
+PARTS: Final = (
+    PRESENCE,
+    OFFSETS,
+    Part("fenced brokers", layout.fenced_brokers, 30),
+    Part("settings", details.settings, 10),
+    Part("controller", details.controller, 10),
+    REASSIGNMENTS,
+    Part("ELR", details.eligible_leaders, 10),
+    Part("transactions", offsets.transactions, 5, is_of_each_broker=True),
+    Part("transactional ids", offsets.transactional_ids, 10, is_of_each_broker=True),
+    Part("sizes", details.sizes, 15, is_of_each_broker=True),
+)
+"""When several are due on one connection, the earlier one goes first."""
+
+
+@dataclass(slots=True, eq=False)
+class _Job:
+    part: Part
+    broker: int | None
+    """None for any broker."""
+    due_ms: int = 0
+    is_wanted: bool = True
+    """Whether it has to begin once more before the state is complete."""
+    running: Question | None = None
+    connection: int = 0
+    is_awaited: bool = False
+    """Whether it runs because it was wanted."""
+    failures: int = 0
+    why: str = ""
+    """The reason of the last failure."""
+    is_refused: bool = False
+
+
+class Rounds:
+    """The state machine that `Driver` runs."""
+
+    def __init__(self, bootstrap: list[int], parts: Sequence[Part] = PARTS) -> None:
+        self.exchange = Exchange(bootstrap)
+        self.known = Known()
+        self.answers = 0
+        """The number of responses so far."""
+        self._bootstrap, self._parts = bootstrap, parts
+        self._metadata = _Job(METADATA, None)
+        self._jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
+        self._busy: set[int] = set()
+        """Connections on which a job runs."""
+        self._informant = bootstrap[0]
+        """The broker that is asked for the metadata. It stays the same until it fails."""
+        self._failed: dict[int, str] = {}
+        """The brokers that have failed at that since the last answer, with the reason."""
+        self.outage = ""
+        """Why no broker answers, once each has been tried. Empty while one does."""
+        self._doubted_looks = 0
+        self._ended: list[Callable[[], None]] = []
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether each part that is wanted has been asked for, at the brokers that answer."""
+        return not any(
+            (job.is_wanted or job.is_awaited) and self._broker_for(job) is not None
+            for job in self._jobs.values()
+        )
+
+    def want_all(self) -> None:
+        """Ask for everything at once, except for what was refused."""
+        for job in self._jobs.values():
+            self._want(job)
+        for broker in self.known.brokers.values():
+            broker.heard_ms = broker.offsets_round = None
+        for topic in self.known.topics.values():
+            if not topic.hides_settings:
+                topic.settings_due_ms = 0
+
+    def unknown(self) -> dict[str, str]:
+        """The parts that are missing, with the reason."""
+        failed = {
+            job.part.name: job.why
+            for job in self._jobs.values()
+            if job.why and job is not self._metadata and self._broker_for(job) is not None
+        }
+        return dict(sorted((failed | self.known.unknown).items()))
+
+    def unsupported(self, request: Outgoing) -> None:
+        """For the driver: the broker does not support this request."""
+        self.exchange.arrived(request.correlation, request.request, self.known.now_ms)
+
+    def tick(self, now_ms: int) -> None:
+        self.known.now_ms = now_ms
+        self.exchange.tick(now_ms)
+        if self.exchange.has_silent:
+            # The driver closes these connections next, and new requests would be lost with them.
+            return
+        while self._ended:
+            self._ended.pop(0)()
+        while any(self._begin(job) for job in self._due()):
+            pass
+
+    def next_deadline(self) -> int | None:
+        if self._ended:
+            return 0
+        deadlines = [job.due_ms for job in self._jobs.values() if self._can_begin(job)]
+        exchange = self.exchange.next_deadline()
+        return min(deadlines if exchange is None else [*deadlines, exchange], default=None)
+
+    # --- choosing
+
+    def _due(self) -> list[_Job]:
+        return [job for job in self._jobs.values() if job.due_ms <= self.known.now_ms]
+
+    def _want(self, job: _Job) -> None:
+        if not job.is_refused:
+            job.due_ms, job.is_wanted = 0, True
+
+    def _broker_for(self, job: _Job) -> int | None:
+        """None while the job has nobody to ask."""
+        known = self.known
+        if job is self._metadata:
+            return self._informant
+        if job.broker is not None:
+            broker = known.brokers.get(job.broker)
+            is_asked = broker and (broker.is_listed if job.part is PRESENCE else broker.answers)
+            return job.broker if is_asked else None
+        answering = [id for id, each in known.brokers.items() if each.answers]
+        if job.part is REASSIGNMENTS and known.forwarder in answering:
+            return known.forwarder  # With ZooKeeper, only the controller answers.
+        if answering:
+            return answering[job.failures % len(answering)]
+        # The advertised addresses may be out of reach, unlike the bootstrap address.
+        is_cut_off = all(each.silence for each in known.brokers.values() if each.is_listed)
+        return self._informant if is_cut_off and not self._failed else None
+
+    def _connection(self, job: _Job, broker: int) -> int:
+        return broker if job.part.is_quick else second_connection(broker)
+
+    def _can_begin(self, job: _Job) -> bool:
+        broker = None if job.running else self._broker_for(job)
+        return broker is not None and self._connection(job, broker) not in self._busy
+
+    # --- running
+
+    def _begin(self, job: _Job) -> bool:
+        if not self._can_begin(job):
+            return False
+        broker = self._broker_for(job)
+        assert broker is not None
+        job.connection = self._connection(job, broker)
+        self._busy.add(job.connection)
+        job.is_awaited, job.is_wanted = job.is_wanted, False
+        job.running = job.part.question(self.known, broker)
+        self._continue(job, broker, None)
+        return True
+
+    def _continue(self, job: _Job, broker: int, outcome: Any) -> None:
+        assert job.running is not None
+        try:
+            if isinstance(outcome, Unanswered):
+                ask = job.running.throw(outcome)
+            else:
+                ask = job.running.send(outcome)
+        except StopIteration:
+            self._end(job, None)
+        except Unanswered as error:
+            self._end(job, error)
+        else:
+            self._send(job, broker, ask)
+
+    def _send(self, job: _Job, broker: int, ask: Ask) -> None:
+        asked = broker if ask.broker is None else ask.broker
+        api, asked_ms = api_of(ask.request), self.known.now_ms
+        # Each broker gets the short timeout for the metadata before any gets a longer one.
+        doublings = job.failures // (len(self._candidates()) if job is self._metadata else 1)
+        timeout_ms = (QUICK_MS if job.part.is_quick else SLOW_MS) << min(doublings, 4)
+        timeout_ms = min(timeout_ms, TIMEOUT_MS_MAX) + ask.entries
+
+        def done(response: Any, now_ms: int) -> None:
+            outcome = response
+            if response is ask.request:
+                outcome = Unsupported(f"the cluster does not support {api.name}")
+            elif response is None and now_ms >= asked_ms + timeout_ms:
+                outcome = Unanswered(f"no answer to {api.name} within {timeout_ms // 1000} s")
+            elif response is None:
+                outcome = Unanswered(self.exchange.lost_because.get(asked, "no connection"))
+            self.answers += 1
+            if asked in self.known.brokers:
+                self.known.brokers[asked].heard_ms = None if response is None else now_ms
+                if response is None and job.part is not PRESENCE:
+                    self._want(self._jobs.get((PRESENCE.name, asked), job))
+            self._ended.append(lambda: self._continue(job, broker, outcome))
+
+        self.exchange.ask(
+            self._connection(job, asked), ask.request, api.versions.high, api.response, done,
+            now_ms=asked_ms, timeout_ms=timeout_ms,
+        )  # fmt: skip
+
+    def _end(self, job: _Job, error: Unanswered | None) -> None:
+        known = self.known
+        self._busy.discard(job.connection)
+        job.running, job.is_awaited = None, False
+        job.why, job.is_refused = str(error or ""), isinstance(error, Refused)
+        job.failures = job.failures + 1 if error else 0
+        pause_ms = job.part.looks * known.every_ms
+        if job.part is OFFSETS:
+            # All brokers begin their rounds at the same time.
+            pause_ms = offsets.ROUND_MS - known.now_ms % offsets.ROUND_MS
+        if job is self._metadata:
+            pause_ms = self._after_metadata(error)
+        elif job.is_refused:
+            pause_ms, job.is_wanted = REFUSED_MS, False
+        elif job.failures > 1:
+            pause_ms = min(max(pause_ms, known.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
+        job.due_ms = 0 if job.is_wanted else known.now_ms + pause_ms
+        wanted, known.wanted = known.wanted, set()
+        for other in self._jobs.values():
+            if other.part.name in wanted and other.failures < 2:
+                self._want(other)
+            elif other.broker is not None and self._broker_for(other) is None:
+                # Its broker is away. When that is back, everything about it is asked at once.
+                other.failures = 0
+                self._want(other)
+
+    def _candidates(self) -> list[int]:
+        """Who may be asked for the metadata: those that are known to answer first."""
+        brokers = self.known.brokers
+        reachable = [id for id, each in brokers.items() if each.is_listed]
+        return sorted(reachable, key=lambda each: not brokers[each].answers) + self._bootstrap
+
+    def _after_metadata(self, error: Unanswered | None) -> int:
+        """Choose the broker for the next look, and return the pause before it."""
+        known = self.known
+        if error is not None:
+            self._failed[self._informant] = str(error)
+            if left := [id for id in self._candidates() if id not in self._failed]:
+                self._informant, self._metadata.is_wanted = left[0], True
+                return 0
+            self.outage = "; ".join(dict.fromkeys(self._failed.values()))
+            self._informant, self._failed = self._candidates()[0], {}
+            return 1000
+        self._failed, self.outage = {}, ""
+        self._doubted_looks = self._doubted_looks + 1 if known.doubts else 0
+        known.doubts = 0
+        if self._doubted_looks >= DOUBTED_LOOKS:
+            answering = [id for id, each in known.brokers.items() if each.answers]
+            later = [id for id in answering if id > self._informant]
+            self._informant, self._doubted_looks = [*later, *answering, self._informant][0], 0
+        jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
+        for part in self._parts:
+            for id in known.brokers if part.is_of_each_broker else [None]:
+                jobs[part.name, id] = self._jobs.get((part.name, id)) or _Job(part, id)
+        self._jobs = jobs
+        return known.every_ms

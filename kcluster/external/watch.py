@@ -1,0 +1,119 @@
+"""Follows any Kafka cluster. Requests are sent only while a caller is in `look` or `snapshot`."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Collection
+from typing import Final
+
+from kcluster import clock
+from kcluster.client.connect import Target
+from kcluster.client.driver import Driver
+from kcluster.errors import (
+    EXIT_NOT_RUNNING,
+    ApiError,
+    AuthenticationFailed,
+    RemoteProtocolError,
+    UsageError,
+)
+from kcluster.external.composing import compose
+from kcluster.external.rounds import Rounds
+from kcluster.observe.snapshot import ClusterSnapshot, Key
+from kcluster.observe.watch import Update
+
+LOOK_MS: Final = 1_000
+SOON_MS: Final = 250
+"""`look` returns after the first time, or after the second if there is something new."""
+
+ROUND_MS_MAX: Final = 60_000
+"""`snapshot` returns what it has after this time."""
+
+VISIBLE_MAX: Final = 500
+
+
+class ExternalWatch:
+    """Only one thread may use it, except for `show`."""
+
+    def __init__(self, target: Target, name: str) -> None:
+        """`name` is what users call the cluster. Raises UsageError when no broker can be reached,
+        accepts the user, or tells the metadata."""
+        self.name = name
+        self._transport = target.reach()
+        self._bootstrap: str = getattr(self._transport, "bootstrap", name)
+        self._rounds = rounds = Rounds(self._transport.brokers())
+        self._driver = Driver(
+            rounds, self._transport, on_unsupported=rounds.unsupported, logs_waits=False
+        )
+        self._failure: UsageError | None = None
+        """Why a broker and this client did not understand or accept each other."""
+        self._told = 0
+        """`Rounds.answers` at the last look."""
+        try:
+            self._run(lambda: rounds.known.cluster_id is not None or bool(rounds.outage))
+            if rounds.known.cluster_id is None:
+                raise self._outage()
+        except BaseException:
+            self.close()
+            raise
+
+    def __enter__(self) -> ExternalWatch:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._transport.close()
+
+    def show(self, partitions: Collection[Key]) -> None:
+        """Name the partitions that the user sees. Their offsets are asked for in each round."""
+        self._rounds.known.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
+
+    def look(self) -> Update:
+        """The newest state, and the events since the last call. It waits for at most a second.
+
+        Raises UsageError while no broker answers, and can be called again."""
+        rounds = self._rounds
+        self._run(lambda: False, SOON_MS)
+        self._run(
+            lambda: rounds.answers != self._told and rounds.is_complete and not rounds.outage,
+            LOOK_MS - SOON_MS,
+        )
+        self._told = rounds.answers
+        snapshot, events = self._compose(), list(rounds.known.events)
+        rounds.known.events.clear()
+        return Update(snapshot, events)
+
+    def snapshot(self) -> ClusterSnapshot:
+        """Ask for every part that was not refused, and wait for the answers or their timeouts.
+
+        Raises UsageError when no broker answers."""
+        self._rounds.want_all()
+        self._run(lambda: self._rounds.is_complete)
+        return self._compose()
+
+    def _run(self, is_done: Callable[[], bool], timeout_ms: int = ROUND_MS_MAX) -> None:
+        until_ms = self._driver.now_ms() + timeout_ms
+        while not is_done() and (left_ms := until_ms - self._driver.now_ms()) > 0:
+            try:
+                self._driver.step(left_ms)
+            except AuthenticationFailed as error:
+                self._failure = error
+            except (ApiError, RemoteProtocolError) as error:
+                # The request times out, and then counts as any other without a response.
+                what = f"{self.name} sends answers that kcluster cannot use"
+                self._failure = UsageError(what, str(error), exit_code=EXIT_NOT_RUNNING)
+
+    def _compose(self) -> ClusterSnapshot:
+        rounds = self._rounds
+        if rounds.outage:
+            raise self._outage()
+        self._failure = None
+        at_ms = clock.time_ns() // 1_000_000
+        return compose(rounds.known, self.name, self._bootstrap, rounds.unknown(), at_ms)
+
+    def _outage(self) -> UsageError:
+        if self._failure is not None:
+            return self._failure.with_traceback(None)
+        what = f"no broker of {self.name} answers"
+        return UsageError(what, self._rounds.outage, exit_code=EXIT_NOT_RUNNING)
