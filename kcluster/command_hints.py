@@ -39,7 +39,7 @@ WITHOUT_CLUSTER = frozenset(
 """Commands without the option -c; of groups, those in which not every command has it."""
 
 WITH_BOOTSTRAP = frozenset({
-    "top", "topic", "group", "groups", "transaction", "acl", "produce", "consume", "load",
+    "top", "topic", "group", "groups", "transaction", "acl", "produce", "consume", "load", "status",
 })  # fmt: skip
 """Commands with the option -b; of groups, those in which every command has it."""
 

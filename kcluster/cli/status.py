@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable, Container, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import typer
 
-from kcluster.cli import output
+from kcluster.cli import login, output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
+    Bootstrap,
     ClusterName,
     Format,
     OutputFormat,
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.command_hints import typed
+from kcluster.command_hints import is_saved, typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
-from kcluster.model import NO_LEADER, address_text, counted, time_text
+from kcluster.model import NO_LEADER, address_text, counted, printable, time_text
 from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
@@ -30,6 +33,8 @@ from kcluster.wire.faults import ActiveFault
 
 if TYPE_CHECKING:
     from rich.console import Group
+
+    from kcluster.client.connect import Target
 
 app = typer.Typer()
 
@@ -48,6 +53,7 @@ REASSIGNMENT_LEGEND = "  + being added  - being removed"
 @app.command()
 def status(
     cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
     watch: bool = flag("-w, --watch", "Update the output until Ctrl-C."),
     wait_healthy: bool = flag("--wait-healthy", "Wait until the cluster has no problem."),
@@ -59,18 +65,22 @@ def status(
 ) -> int:
     """Show brokers, partitions, segments, sizes and lag.
 
-    The exit code is 10 when the cluster has a problem, which is then listed.
+    The exit code is 10 when the cluster has a problem, which is then listed. With --bootstrap, it
+    shows what any Kafka cluster tells a client.
 
     \b
     kcluster status --watch
     kcluster status --wait-healthy --timeout 1m
     """
-    if watch:
-        _watch(cluster, output_format)
     timeout_s = None if timeout is None else milliseconds(timeout) / 1000
-    with connect(cluster) as control, BusClient() as servers:
+    external = login.external(cluster, bootstrap)
+    if external is not None and not is_saved():
+        cluster = str(external.where).split(",")[0]
+    if watch:
+        _watch(cluster, external, output_format)
+    with _asking(cluster, external) as ask:
         asked_s = time.monotonic()
-        found = ask_snapshot(control, servers)
+        found = ask()
         deadline = RecoveryDeadline(time.monotonic(), timeout_s)
         while wait_healthy and not found.is_healthy:
             if deadline.has_passed(time.monotonic(), distances_of(found)):
@@ -78,13 +88,13 @@ def status(
                 raise UsageError(
                     f"cluster {cluster} is still {found.health} after {waited}",
                     "; ".join(found.problems),
-                    f"kcluster status -c {cluster}",
+                    f"kcluster status -c {cluster}" if external is None else "kcluster status",
                     EXIT_TIMED_OUT,
                 )
             # Large answers take the brokers time that they need to recover.
             time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))
             asked_s = time.monotonic()
-            found = ask_snapshot(control, servers)
+            found = ask()
     if output_format is Format.JSON:
         output.json(found)
     else:
@@ -92,7 +102,25 @@ def status(
     return 0 if found.is_healthy else 10
 
 
-def _watch(cluster: str, output_format: Format) -> NoReturn:
+@contextmanager
+def _asking(
+    cluster: str, external: Target | None, interval_ms: int | None = None
+) -> Iterator[Callable[[], ClusterSnapshot]]:
+    """A function that returns the next snapshot: after `interval_ms`, or at once for None."""
+    if external is not None:
+        from kcluster.external.watch import ExternalWatch
+
+        with ExternalWatch(external, cluster, follows_groups=False) as following:
+            yield following.snapshots(interval_ms or 0).__next__
+    elif interval_ms is None:
+        with connect(cluster) as control, BusClient() as servers:
+            yield lambda: ask_snapshot(control, servers)
+    else:
+        with watch_cluster(cluster, interval_ms=interval_ms) as watching:
+            yield lambda: watching.look().snapshot
+
+
+def _watch(cluster: str, external: Target | None, output_format: Format) -> NoReturn:
     """Print the status until Ctrl-C.
 
     On a terminal, a table is updated in place. Otherwise a new table is printed every second, or
@@ -101,9 +129,9 @@ def _watch(cluster: str, output_format: Format) -> NoReturn:
     console = output.console()
     is_wide = output_format is Format.WIDE
     if output_format is Format.JSON or not console.is_terminal:
-        with watch_cluster(cluster, interval_ms=1_000) as watching:
+        with _asking(cluster, external, 1_000) as ask:
             while True:
-                found = watching.look().snapshot
+                found = ask()
                 if output_format is Format.JSON:
                     output.json(found)
                 else:
@@ -111,25 +139,26 @@ def _watch(cluster: str, output_format: Format) -> NoReturn:
     from rich.live import Live
 
     with (
-        watch_cluster(cluster, interval_ms=WATCH_MS) as watching,
+        _asking(cluster, external, WATCH_MS) as ask,
         Live(console=console, auto_refresh=False, screen=True) as live,
     ):
         while True:
-            live.update(_report(watching.look().snapshot, is_wide=is_wide), refresh=True)
+            live.update(_report(ask(), is_wide=is_wide), refresh=True)
 
 
 def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
     from rich.console import Group
     from rich.text import Text
 
-    running = sum(broker.state == "running" for broker in found.brokers)
+    silent = found.external.silent if found.external else {}
+    running = sum(each.state == "running" and each.id not in silent for each in found.brokers)
     style = {"ok": "bold green", "degraded": "bold yellow"}.get(found.health, "bold red")
     head = Text.assemble(
         (found.name, "bold"),
         "  ",
         (found.health.upper(), style),
-        f"  brokers {running}/{len(found.brokers)}  coordinator {found.coordinator.state}"
-        f"  up {output.duration(found.up_ms)}",
+        f"  brokers {running}/{len(found.brokers)}",
+        _controller(found),
         f"  clock {time_text(found.clock_ahead_ms)} ahead" if found.clock_ahead_ms else "",
     )
     parts: list[Any] = [head, Text(f"bootstrap {found.bootstrap}")]
@@ -147,15 +176,35 @@ def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
         others = counted(len(waits) - NOTICES_SHOWN, "other transaction")
         waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
     parts += [Text(typed(f"· {text}")) for text in waits]
-    parts += [Text(""), _brokers(found, is_wide=is_wide)]
+    if found.external is None:
+        parts += [Text(""), _brokers(found, is_wide=is_wide)]
+    else:
+        reasons: dict[str, list[str]] = {}
+        for part, why in found.external.unknown.items():
+            reasons.setdefault(why, []).append(part)
+        parts += [
+            Text(printable(f"· not known: {', '.join(names)}, because {why}"), style="dim")
+            for why, names in reasons.items()
+        ]
+        if found.brokers:
+            parts += [Text(""), _external_brokers(found, silent, is_wide=is_wide)]
     if found.partitions:
         moving = sum(partition.is_reassigning for partition in found.partitions)
         legend = LEGEND + (REASSIGNMENT_LEGEND if moving else "")
         parts += [Text(""), _partitions(found, is_wide=is_wide), Text(legend, style="dim")]
         if moving:
-            text = f"{counted(moving, 'partition')} being reassigned: kcluster reassign --status"
+            text = f"{counted(moving, 'partition')} being reassigned"
+            text += "" if found.external else ": kcluster reassign --status"
             parts.append(Text(typed(text), style="dim"))
+    elif found.external and found.brokers:
+        parts += [Text(""), Text("There are no topics that this user may describe.", style="dim")]
     return Group(*parts)
+
+
+def _controller(found: ClusterSnapshot) -> str:
+    if found.external is None:
+        return f"  coordinator {found.coordinator.state}  up {output.duration(found.up_ms)}"
+    return "" if found.external.controller is None else f"  controller {found.external.controller}"
 
 
 def _fault(fault: ActiveFault, now_ms: int) -> str:
@@ -199,6 +248,32 @@ def _brokers(found: ClusterSnapshot, *, is_wide: bool) -> Any:
     )  # fmt: skip
 
 
+def _external_brokers(found: ClusterSnapshot, silent: Container[int], *, is_wide: bool) -> Any:
+    columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
+               "DISK USED", "DISK FREE"]  # fmt: skip
+    rows = [
+        [each.id, "no answer" if each.id in silent else each.state,
+         address_text(each.host, each.port) if each.host else None, each.leads, each.replicas,
+         _size(each.size), each.max_lag, each.rack,
+         *((_size(each.disk_used), _size(each.disk_free)) if is_wide else (None, None))]
+        for each in found.brokers
+    ]  # fmt: skip
+    numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
+    return _known_columns(columns, rows, numbers)
+
+
+def _size(count: int | None) -> str | None:
+    return None if count is None else output.size(count)
+
+
+def _known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
+    """A table without the columns that have only None."""
+    kept = [at for at in range(len(columns)) if any(row[at] is not None for row in rows)]
+    return output.make_table(
+        [columns[at] for at in kept], [[row[at] for at in kept] for row in rows], numbers=numbers
+    )
+
+
 def _state(broker: BrokerStatus) -> str:
     return "fenced" if broker.state == "running" and broker.is_fenced else broker.state
 
@@ -210,6 +285,8 @@ def _partitions(found: ClusterSnapshot, *, is_wide: bool) -> Any:
     """
     columns = ["PARTITION", "LEADER", "EPOCH", "ISR", "HIGH WATERMARK"]
     columns += [f"BROKER {broker.id}" for broker in found.brokers]
+    cell = _replica if found.external is None else _external_replica
+    has_isr = found.external is None or "ISR" not in found.external.unknown
     rows = []
     for partition in found.partitions:
         leader = next((r for r in partition.replicas if r.role == "leader"), None)
@@ -217,19 +294,34 @@ def _partitions(found: ClusterSnapshot, *, is_wide: bool) -> Any:
         row: list[Any] = [
             f"{partition.topic}-{partition.partition}",
             partition.leader if partition.leader != NO_LEADER else "none",
-            partition.leader_epoch,
-            partition.isr,
+            partition.leader_epoch if partition.leader_epoch >= 0 else None,
+            partition.isr if has_isr else None,
             leader.high_watermark if leader else None,
         ]
         for broker in found.brokers:
-            text = _replica(replicas.get(broker.id), is_wide=is_wide)
+            text = cell(replicas.get(broker.id), is_wide=is_wide)
             if broker.id in partition.adding:
                 text = f"+{text}"
             elif broker.id in partition.removing:
                 text = f"-{text}"
             row.append(text)
         rows.append(row)
-    return output.make_table(columns, rows, numbers=["LEADER", "EPOCH", "HIGH WATERMARK"])
+    numbers = ["LEADER", "EPOCH", "HIGH WATERMARK"]
+    if found.external is None:
+        return output.make_table(columns, rows, numbers=numbers)
+    return _known_columns(columns, rows, numbers)
+
+
+def _external_replica(replica: ReplicaStatus | None, *, is_wide: bool) -> str:
+    """The cell for one replica, with as much of "F 12M lag 17" as is known."""
+    if replica is None:
+        return ""
+    words = [MARKS[replica.role], _size(replica.size), replica.lag and f"lag {replica.lag}"]
+    if is_wide and replica.log_end is not None:
+        words.append(
+            f"[{'' if replica.log_start is None else replica.log_start}..{replica.log_end})"
+        )
+    return " ".join(str(word) for word in words if word)
 
 
 def _replica(replica: ReplicaStatus | None, *, is_wide: bool) -> str:

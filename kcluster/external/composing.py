@@ -29,10 +29,11 @@ def compose(
     """`at_ms` is the wall clock time."""
     statuses = []
     rates: dict[str, dict[int, float]] = {}
+    answering = {id for id, each in known.brokers.items() if each.answers}
     for each in known.partitions:
         each.status = each.status or _partition(known, each, at_ms)
         statuses.append(each.status)
-        if each.records_per_s is not None and each.status.leader_replica.role == "leader":
+        if each.records_per_s is not None and each.status.leader in answering:
             rates.setdefault(each.topic, {})[each.number] = each.records_per_s
     brokers = _brokers(known, statuses)
     silent = {id: each.silence for id, each in known.brokers.items() if each.silence}
@@ -49,10 +50,11 @@ def compose(
         if b.id in silent
     ]
     problems = partition_problems(counts, of_brokers)
+    is_cut_off = all(each.id in silent for each in brokers if each.state == "running")
     return ClusterSnapshot(
         SCHEMA,
         name,
-        "unavailable" if counts.offline else "degraded" if problems else "ok",
+        "unavailable" if counts.offline or is_cut_off else "degraded" if problems else "ok",
         problems,
         known.cluster_id or "",
         bootstrap,

@@ -97,8 +97,8 @@ class Known:
         self.followers_due_ms = 0
         """Followers are not asked for their offsets before this time."""
         self.have_followers_answered = False
-        self.doubts = 0
-        """The number of answers in which a broker has denied that it leads a partition."""
+        self.is_doubted = False
+        """Whether a broker has denied that it leads a partition, since the last Metadata."""
         self.wanted: set[str] = set()
         """Parts that an answer has made worth asking for at once."""
         self.events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
@@ -142,10 +142,12 @@ class Known:
     ) -> None:
         """Add an event. Its time is that at which the difference was seen."""
         self.counts[event] += 1
+        if len(text) > EVENT_CHARACTERS_MAX:
+            text = text[: EVENT_CHARACTERS_MAX - 1] + "…"
         self.events.append(
             ClusterEvent(
                 self.counts.total(), clock.time_ns() // 1_000_000, self.now_ms * 1_000_000,
-                COORDINATOR, 0, type, event, printable(text[:EVENT_CHARACTERS_MAX]), topic,
+                COORDINATOR, 0, type, event, printable(text), topic,
                 partition, broker, fields,
             )
         )  # fmt: skip

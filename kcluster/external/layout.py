@@ -6,7 +6,7 @@ topic counts as deleted only when a second broker misses it, too.
 
 from __future__ import annotations
 
-import contextlib
+from collections.abc import Generator
 from typing import Final
 
 from kcluster.errors import ErrorCode
@@ -40,16 +40,7 @@ def metadata(known: Known, broker: int) -> Question:
     check(response.error_code, "DESCRIBE")
     if not response.brokers:
         raise Unanswered("a broker answers, but it lists no brokers")
-    listed = {each.name for each in response.topics}
-    missing = dict.fromkeys(sorted(known.topics.keys() - listed), 0)
-    if missing:
-        # Brokers take turns, since one of them may lag behind for long. Only this request, with
-        # names, tells a deleted topic from one that the user may not see.
-        others = [id for id, each in known.brokers.items() if each.answers and id != broker]
-        second = others[known.now_ms // known.every_ms % len(others)] if others else broker
-        with contextlib.suppress(Unanswered):
-            named = yield Ask(_request(list(missing)), len(missing), second)
-            missing |= {each.name: each.error_code for each in named.topics if each.name in missing}
+    missing = yield from _missing(known, broker, {each.name for each in response.topics})
     is_first = known.cluster_id is None
     known.cluster_id, known.forwarder = response.cluster_id or "", response.controller_id
     if known.is_redpanda:
@@ -85,6 +76,27 @@ def metadata(known: Known, broker: int) -> Question:
     # A broker that has no replicas and is not registered was removed from the cluster.
     kept = assigned | {id for id, b in known.brokers.items() if b.is_listed or b.is_fenced}
     known.brokers = {id: known.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
+
+
+def _missing(
+    known: Known, informant: int, listed: set[str | None]
+) -> Generator[Ask, MetadataResponse, dict[str, int]]:
+    """The known topics that are not `listed` and that other brokers miss, too, with the error code.
+    Only a request with names tells a deleted topic from one that the user may not see."""
+    missing = dict.fromkeys(sorted(known.topics.keys() - listed), 0)
+    answering = [id for id, each in known.brokers.items() if each.answers] or [informant]
+    # Brokers take turns, since one may lag behind for long. Of two, one is not the informant, whose
+    # id is not known at a bootstrap address.
+    turn = known.now_ms // known.every_ms % len(answering)
+    for id in (answering[turn:] + answering[:turn])[:2]:
+        if not missing:
+            break
+        try:
+            named = yield Ask(_request(list(missing)), len(missing), id)
+        except Unanswered:
+            return {}
+        missing = {t.name: t.error_code for t in named.topics if t.error_code and t.name in missing}
+    return missing
 
 
 def _take_brokers(known: Known, response: MetadataResponse, *, is_first: bool) -> None:
@@ -197,6 +209,8 @@ def presence(known: Known, id: int) -> Question:
         known.change_all()
         known.wanted.add("controller")
     broker.answers, broker.silence = not silence, silence
+    if silence:
+        raise Unanswered(silence)
 
 
 def fenced_brokers(known: Known, _: int) -> Question:

@@ -47,12 +47,10 @@ def offsets(known: Known, id: int) -> Question:
     # A slow broker misses rounds, and then gets their slices, too.
     missed = count if broker.offsets_round is None else min(count, round - broker.offsets_round)
     turns = {(round - back) % count for back in range(missed)}
-    own = [
-        each
-        for index, each in enumerate(known.partitions)
-        if id in each.described.replica_nodes
-        and (index // SLICE in turns or (each.topic, each.number) in known.visible)
-    ]
+    due = [known.partition(*key) for key in known.visible]
+    for turn in sorted(turns):
+        due += known.partitions[turn * SLICE : (turn + 1) * SLICE]
+    own = [each for each in dict.fromkeys(due) if each and id in each.described.replica_nodes]
     broker.offsets_round = round
     replicated = [each for each in own if len(each.described.replica_nodes) > 1]
     if replicated and known.now_ms >= known.followers_due_ms:
@@ -72,7 +70,7 @@ def offsets(known: Known, id: int) -> Question:
     stable = _found(known, (yield _ask(led, LATEST, isolation_level=1)))
     response = yield _ask(led, LATEST)
     codes = {entry.error_code for _, entry in known.answered(response.topics)}
-    known.doubts += ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
+    known.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
     if codes and codes <= DENIALS:
         raise Refused(lacks("DESCRIBE on topics"))
     for partition, end in _found(known, response).items():

@@ -9,13 +9,14 @@ request of `layout.presence`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
 from kcluster.external import details, layout, offsets
 from kcluster.external.asking import REFUSED_MS, Ask, Question, Refused, Unanswered, Unsupported
+from kcluster.external.groups import Groups
 from kcluster.external.known import Known
 from kcluster.wire.apis import api_of
 
@@ -23,8 +24,8 @@ QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
 """The timeouts on the first and on the second connection. They double with each failure."""
 
 DOUBTED_LOOKS: Final = 3
-"""When brokers have denied their leaderships between so many looks in a row, the broker that tells
-the metadata may be cut off from the controller, and another one is asked."""
+"""When brokers have denied their leaderships before so many looks, the broker that tells the
+metadata may be cut off from the controller, and another one is asked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +79,14 @@ class _Job:
 class Rounds:
     """The state machine that `Driver` runs."""
 
-    def __init__(self, bootstrap: list[int], parts: Sequence[Part] = PARTS) -> None:
+    def __init__(self, bootstrap: list[int], *, follows_groups: bool) -> None:
         self.exchange = Exchange(bootstrap)
         self.known = Known()
         self.answers = 0
         """The number of responses so far."""
-        self._bootstrap, self._parts = bootstrap, parts
+        self._bootstrap, self._parts = bootstrap, list(PARTS)
+        if follows_groups:
+            self._parts.append(Part("groups", Groups().question, 2, is_of_each_broker=True))
         self._metadata = _Job(METADATA, None)
         self._jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
         self._busy: set[int] = set()
@@ -106,9 +109,11 @@ class Rounds:
         )
 
     def want_all(self) -> None:
-        """Ask for everything at once, except for what was refused."""
+        """Ask for everything at once, except for what was refused. A broker that does not
+        answer is not waited for again."""
         for job in self._jobs.values():
-            self._want(job)
+            if not (job.part is PRESENCE and job.failures):
+                self._want(job)
         for broker in self.known.brokers.values():
             broker.heard_ms = broker.offsets_round = None
         for topic in self.known.topics.values():
@@ -120,7 +125,9 @@ class Rounds:
         failed = {
             job.part.name: job.why
             for job in self._jobs.values()
-            if job.why and job is not self._metadata and self._broker_for(job) is not None
+            if job.why
+            and job.part not in (METADATA, PRESENCE)
+            and self._broker_for(job) is not None
         }
         return dict(sorted((failed | self.known.unknown).items()))
 
@@ -136,7 +143,7 @@ class Rounds:
             return
         while self._ended:
             self._ended.pop(0)()
-        while any(self._begin(job) for job in self._due()):
+        while sum(self._begin(job) for job in self._due()):
             pass
 
     def next_deadline(self) -> int | None:
@@ -250,10 +257,12 @@ class Rounds:
             pause_ms = self._after_metadata(error)
         elif job.is_refused:
             pause_ms, job.is_wanted = REFUSED_MS, False
-        elif job.failures > 1:
+        elif job.failures > 1 and job.part is not PRESENCE:
             pause_ms = min(max(pause_ms, known.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
         job.due_ms = 0 if job.is_wanted else known.now_ms + pause_ms
         wanted, known.wanted = known.wanted, set()
+        if not (wanted or job is self._metadata):
+            return
         for other in self._jobs.values():
             if other.part.name in wanted and other.failures < 2:
                 self._want(other)
@@ -278,10 +287,10 @@ class Rounds:
                 return 0
             self.outage = "; ".join(dict.fromkeys(self._failed.values()))
             self._informant, self._failed = self._candidates()[0], {}
-            return 1000
+            return min(100 * self._metadata.failures, 1000)
         self._failed, self.outage = {}, ""
-        self._doubted_looks = self._doubted_looks + 1 if known.doubts else 0
-        known.doubts = 0
+        self._doubted_looks += known.is_doubted
+        known.is_doubted = False
         if self._doubted_looks >= DOUBTED_LOOKS:
             answering = [id for id, each in known.brokers.items() if each.answers]
             later = [id for id in answering if id > self._informant]

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Final
+
+import msgspec
 
 from kcluster import clock
 from kcluster.client.connect import Target
@@ -17,7 +19,9 @@ from kcluster.errors import (
     UsageError,
 )
 from kcluster.external.composing import compose
+from kcluster.external.known import Known
 from kcluster.external.rounds import Rounds
+from kcluster.model import printable
 from kcluster.observe.snapshot import ClusterSnapshot, Key
 from kcluster.observe.watch import Update
 
@@ -34,23 +38,27 @@ VISIBLE_MAX: Final = 500
 class ExternalWatch:
     """Only one thread may use it, except for `show`."""
 
-    def __init__(self, target: Target, name: str) -> None:
-        """`name` is what users call the cluster. Raises UsageError when no broker can be reached,
-        accepts the user, or tells the metadata."""
+    def __init__(self, target: Target, name: str, *, follows_groups: bool = True) -> None:
+        """`name` is what users call the cluster. Without `follows_groups`, there are no events
+        about groups, and no requests for them.
+
+        Raises UsageError when no broker can be reached, accepts the user, or tells the metadata."""
         self.name = name
         self._transport = target.reach()
         self._bootstrap: str = getattr(self._transport, "bootstrap", name)
-        self._rounds = rounds = Rounds(self._transport.brokers())
+        self._rounds = rounds = Rounds(self._transport.brokers(), follows_groups=follows_groups)
         self._driver = Driver(
             rounds, self._transport, on_unsupported=rounds.unsupported, logs_waits=False
         )
         self._failure: UsageError | None = None
         """Why a broker and this client did not understand or accept each other."""
         self._told = 0
-        """`Rounds.answers` at the last look."""
+        """`Rounds.answers` at the last look or snapshot."""
         try:
             self._run(lambda: rounds.known.cluster_id is not None or bool(rounds.outage))
-            if rounds.known.cluster_id is None:
+            # After a few more attempts, the transport can tell that TLS or a sign-in is missing.
+            self._run(lambda: not rounds.outage or self._failure is not None, LOOK_MS)
+            if rounds.outage or rounds.known.cluster_id is None:
                 raise self._outage()
         except BaseException:
             self.close()
@@ -79,7 +87,6 @@ class ExternalWatch:
             lambda: rounds.answers != self._told and rounds.is_complete and not rounds.outage,
             LOOK_MS - SOON_MS,
         )
-        self._told = rounds.answers
         snapshot, events = self._compose(), list(rounds.known.events)
         rounds.known.events.clear()
         return Update(snapshot, events)
@@ -88,9 +95,24 @@ class ExternalWatch:
         """Ask for every part that was not refused, and wait for the answers or their timeouts.
 
         Raises UsageError when no broker answers."""
-        self._rounds.want_all()
+        if self._told:
+            self._rounds.want_all()
         self._run(lambda: self._rounds.is_complete)
         return self._compose()
+
+    def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:
+        """A complete snapshot, and then the newest one after each interval. While no broker
+        answers, these are unavailable, and have neither brokers nor partitions."""
+        yield self.snapshot()
+        while True:
+            self._run(lambda: False, max(interval_ms, SOON_MS))
+            self._run(lambda: self._rounds.is_complete, LOOK_MS)
+            try:
+                yield self._compose()
+            except UsageError as error:
+                nothing = compose(Known(), self.name, self._bootstrap, {}, _wall_ms())
+                problem = printable(f"{error.what}: {error.why}")
+                yield msgspec.structs.replace(nothing, problems=[problem])
 
     def _run(self, is_done: Callable[[], bool], timeout_ms: int = ROUND_MS_MAX) -> None:
         until_ms = self._driver.now_ms() + timeout_ms
@@ -108,12 +130,15 @@ class ExternalWatch:
         rounds = self._rounds
         if rounds.outage:
             raise self._outage()
-        self._failure = None
-        at_ms = clock.time_ns() // 1_000_000
-        return compose(rounds.known, self.name, self._bootstrap, rounds.unknown(), at_ms)
+        self._failure, self._told = None, rounds.answers
+        return compose(rounds.known, self.name, self._bootstrap, rounds.unknown(), _wall_ms())
 
     def _outage(self) -> UsageError:
         if self._failure is not None:
             return self._failure.with_traceback(None)
         what = f"no broker of {self.name} answers"
         return UsageError(what, self._rounds.outage, exit_code=EXIT_NOT_RUNNING)
+
+
+def _wall_ms() -> int:
+    return clock.time_ns() // 1_000_000

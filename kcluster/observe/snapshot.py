@@ -176,7 +176,7 @@ class ExternalStatus(msgspec.Struct, frozen=True):
     """The time between two looks at the offsets of a partition that is not visible."""
     records_per_s: dict[str, dict[int, float]] = {}
     """How fast high watermarks rise, by topic and partition. A partition is left out until its
-    offsets were seen twice."""
+    offsets were seen twice, and while it has no leader that answers."""
     silent: dict[int, str] = {}
     """The brokers that the cluster lists but that do not answer this client, with the reason."""
 
