@@ -111,7 +111,8 @@ def test_from_another_directory_the_path_is_absolute_and_quoted(
         ("topic ls -c a", "kcluster topic create NAME", "kcluster topic create -c a NAME"),
         ("up -c a", "kcluster up --help", "kcluster up --help"),
         ("topic ls -b h:1", "kcluster topic ls", "kcluster topic ls -b h:1"),
-        ("topic ls -b h:1", "kcluster status", "kcluster status"),
+        ("topic ls -b h:1", "kcluster status", "kcluster status -b h:1"),
+        ("topic ls -b h:1", "kcluster events", "kcluster events"),
         ("load -b h:1", 'eval "$(kcluster env)"', 'eval "$(kcluster env)"'),
         ("ls -c a", "/x/kcluster up; kcluster 4.2", "/x/kcluster up; kcluster 4.2"),
         (
@@ -136,7 +137,7 @@ def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch)
         f"try: kcluster topic ls -b h:1 {login}, which"
     )
     assert command_hints.typed("kcluster consume a -b h:1") == f"kcluster consume {login} a -b h:1"
-    assert command_hints.typed("kcluster status") == "kcluster status"
+    assert command_hints.typed("kcluster events") == "kcluster events"
     command_hints.remember(["produce", "a", "-c", "x", "--user", "alice"])
     assert command_hints.typed("kcluster acl ls") == "kcluster acl ls -c x"
     command_hints.remember(["topic", "ls", "--client-config", "f"])

@@ -168,7 +168,7 @@ def refused(transport: TcpTransport) -> UsageError:
     return UsageError(
         f"cannot connect to {transport.bootstrap}",
         "; ".join(reasons),
-        "kcluster status, or kcluster up",
+        "kcluster ls, or kcluster up",
         EXIT_NOT_RUNNING,
     )
 

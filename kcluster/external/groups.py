@@ -8,6 +8,7 @@ number of groups, but with thousands of them a rebalance can be told minutes lat
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -132,12 +133,10 @@ class Groups:
                 known.note("group", "GroupRebalancing", f"{name} rebalances", broker=id, group=name)
             return
         old, group.members = group.members, members
-        if old is None:
-            return
-        changes = _changes(old, members, is_new=not before)
+        changes = [] if old is None else _changes(old, members, is_new=not before)
         if changes or (before and before not in SETTLED):
             now = f"is stable with {counted(len(members), 'member')}" if members else "is empty"
-            text = f"{name} {now}: {'; '.join(changes) or 'members and partitions are as before'}"
+            text = f"{name} {now}: {'; '.join(changes)}" if changes else f"{name} {now}"
             known.note("group", "GroupStable", text, broker=id, group=name, members=len(members))
 
 
@@ -159,17 +158,22 @@ def _classic(member: DescribedGroupMember, protocol_type: str) -> _Member:
 def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[str]:
     """Who has joined and left, and which partitions have another owner."""
     old_ids, new_ids = {each.id for each in old}, {each.id for each in new}
+    names = {each.id: each.name for each in old + new}
+    counts = Counter(names.values())
+    # Members with the same name are told apart by the end of their ids.
+    names |= {id: f"{name} (…{id[-4:]})" for id, name in names.items() if counts[name] > 1}
     found = []
-    if joined := [each.name for each in new if each.id not in old_ids]:
+    if joined := [names[each.id] for each in new if each.id not in old_ids]:
         # A group that is new to this client may come from a broker that it has never reached.
         found.append(f"first seen, with {_some(joined)}" if is_new else f"{_some(joined)} joined")
-    if left := [each.name for each in old if each.id not in new_ids]:
+    if left := [names[each.id] for each in old if each.id not in new_ids]:
         found.append(f"{_some(left)} left")
     owners = {key: each.id for each in old for key in each.partitions}
     for each in new:
         moved = sorted(key for key in each.partitions if owners.get(key, each.id) != each.id)
         if moved:
-            found.append(f"{_some(f'{topic}-{n}' for topic, n in moved)} moved to {each.name}")
+            partitions = _some(f"{topic}-{number}" for topic, number in moved)
+            found.append(f"{partitions} moved to {names[each.id]}")
     return found
 
 

@@ -172,9 +172,9 @@ def _tell(known: Known, partition: Partition, before: MetadataResponsePartition)
         if now.leader_epoch >= 0:
             text += f", epoch {now.leader_epoch}"
         # Redpanda's epoch is a Raft term, which also rises with elections that nobody wins.
-        unseen = now.leader_epoch - before.leader_epoch - 1
-        if unseen > 0 and before.leader_epoch >= 0 and not known.is_redpanda:
-            text += f", {counted(unseen, 'epoch')} not seen"
+        changes = now.leader_epoch - before.leader_epoch
+        if changes > 1 and before.leader_epoch >= 0 and not known.is_redpanda:
+            text += f", after {changes} changes since the last look"
         known.note(
             "election", "Elected", text, *key, before=before.leader_id, leader=now.leader_id,
             leader_epoch=now.leader_epoch,

@@ -178,7 +178,7 @@ class Rounds:
             return answering[job.failures % len(answering)]
         # The advertised addresses may be out of reach, unlike the bootstrap address.
         is_cut_off = all(each.silence for each in known.brokers.values() if each.is_listed)
-        return self._informant if is_cut_off and not self._failed else None
+        return self._informant if is_cut_off and not self._metadata.failures else None
 
     def _connection(self, job: _Job, broker: int) -> int:
         return broker if job.part.is_quick else second_connection(broker)
@@ -228,7 +228,7 @@ class Rounds:
             if response is ask.request:
                 outcome = Unsupported(f"the cluster does not support {api.name}")
             elif response is None and now_ms >= asked_ms + timeout_ms:
-                outcome = Unanswered(f"no answer to {api.name} within {timeout_ms // 1000} s")
+                outcome = Unanswered(f"{api.name} timed out after {timeout_ms // 1000} s")
             elif response is None:
                 outcome = Unanswered(self.exchange.lost_because.get(asked, "no connection"))
             self.answers += 1
@@ -248,6 +248,7 @@ class Rounds:
         self._busy.discard(job.connection)
         job.running, job.is_awaited = None, False
         job.why, job.is_refused = str(error or ""), isinstance(error, Refused)
+        is_back = job.part in (METADATA, PRESENCE) and job.failures > 0 and error is None
         job.failures = job.failures + 1 if error else 0
         pause_ms = job.part.looks * known.every_ms
         if job.part is OFFSETS:
@@ -261,14 +262,15 @@ class Rounds:
             pause_ms = min(max(pause_ms, known.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
         job.due_ms = 0 if job.is_wanted else known.now_ms + pause_ms
         wanted, known.wanted = known.wanted, set()
-        if not (wanted or job is self._metadata):
+        if not (wanted or is_back or job is self._metadata):
             return
         for other in self._jobs.values():
-            if other.part.name in wanted and other.failures < 2:
-                self._want(other)
-            elif other.broker is not None and self._broker_for(other) is None:
-                # Its broker is away. When that is back, everything about it is asked at once.
+            is_away = other.broker is not None and self._broker_for(other) is None
+            if is_away or (is_back and other.failures and other.part not in (METADATA, PRESENCE)):
+                # What has failed while a broker was away is asked as soon as that is back.
                 other.failures = 0
+                self._want(other)
+            elif other.part.name in wanted and other.failures < 2:
                 self._want(other)
 
     def _candidates(self) -> list[int]:

@@ -8,6 +8,7 @@ import pytest
 from kcluster.cli import output, status
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.security import Security
+from tests.external.made_up import MadeUpKafka
 from tests.tui import examples
 
 
@@ -35,3 +36,23 @@ def test_the_security_of_a_cluster_is_shown_when_it_has_any(
     found = msgspec.structs.replace(found, security=security)
     output.console().print(status._report(found, is_wide=False))
     assert "security  TLS, sign-in with PLAIN, ACLs" in capsys.readouterr().out
+
+
+def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFixture[str]) -> None:
+    kafka = MadeUpKafka(partitions=1)
+    kafka.log(0).behind = {3: 40}
+    output.console().print(status._report(kafka.watch().snapshot(), is_wide=True))
+    lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
+    assert lines[0] == "made-up OK brokers 3/3 controller 100"
+    assert "ID STATE ADDRESS LEADS REPLICAS SIZE MAX LAG" in lines
+    assert "t0-0 1 0 1,2,3 100 L 2.0K [7..100) F 2.0K [..100) F 2.0K lag 40 [..60)" in lines
+
+    kafka.denied, kafka.dead = {"DescribeLogDirs", "DescribeQuorum"}, {3}
+    kafka.do_followers_answer = False
+    output.console().print(status._report(kafka.watch().snapshot(), is_wide=False))
+    lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
+    assert lines[0] == "made-up DEGRADED brokers 2/3"
+    why = "the user lacks the right DESCRIBE on the cluster"
+    assert f"· not known: controller, sizes, because {why}" in lines
+    assert {"ID STATE ADDRESS LEADS REPLICAS", "3 no answer kafka-3:9092 0 1"} < set(lines)
+    assert "t0-0 1 0 1,2,3 100 L F F" in lines

@@ -71,7 +71,7 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
         ("topic create orders --partition 3", "topic create orders --partitions 3"),
         ("topic create orders --partition=3", "topic create orders --partitions 3"),
         ("status --wach", "status --watch"),
-        ("status --tls --user alice -c other --ca=a.pem", "status -c other"),
+        ("events --tls --user alice -c other --ca=a.pem", "events -c other"),
         ("status --wach --nonsense", "status --help"),
         ("-c other status", "status -c other"),
         ("-c other kill 2", "kill-broker 2 -c other"),

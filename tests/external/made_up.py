@@ -1,0 +1,421 @@
+"""A made-up Kafka cluster behind the `Transport` interface, with a clock of its own.
+
+It encodes real frames, so versions are negotiated and bytes can be counted. Time passes only while
+the client waits. Tests change its attributes between two looks.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+from unittest import mock
+
+from kcluster.client.connect import Target
+from kcluster.client.driver import Arrived, Driver, Lost
+from kcluster.client_core.exchange import broker_of_connection
+from kcluster.errors import ErrorCode
+from kcluster.external.watch import ExternalWatch
+from kcluster.model import TopicPartition
+from kcluster.observe.watch import Update
+from kcluster.wire.apis import APIS
+from kcluster.wire.consumer_protocol import encode_assignment
+from kcluster.wire.frame import parse_request_header, response_frame
+from kcluster.wire.message import decode, encode_parts
+from kcluster.wire.messages import (
+    api_versions,
+    consumer_group_describe,
+    describe_cluster,
+    describe_configs,
+    describe_groups,
+    describe_log_dirs,
+    describe_producers,
+    describe_quorum,
+    describe_topic_partitions,
+    describe_transactions,
+    list_groups,
+    list_offsets,
+    list_partition_reassignments,
+    list_transactions,
+    metadata,
+)
+
+BOOTSTRAP = -1
+"""It leads to broker 1."""
+
+SETTINGS = 33
+"""The number of settings of a topic, about as in Apache Kafka 4."""
+
+
+@dataclass
+class Log:
+    replicas: list[int]
+    leader: int
+    isr: list[int]
+    epoch: int = 0
+    end: int = 100
+    records_per_s: int = 0
+    behind: dict[int, int] = field(default_factory=dict)
+    open_at: int | None = None
+    """The first offset of an open transaction."""
+    adding: list[int] = field(default_factory=list)
+    elr: list[int] = field(default_factory=list)
+
+
+@dataclass
+class Group:
+    members: dict[str, list[int]]
+    """The partitions of the topic t0 that each member has."""
+    state: str = "Stable"
+    type: str = "classic"
+
+
+Topics = dict[str, tuple[bytes, list[Log]]]
+
+
+class MadeUpKafka:
+    is_ours = False
+    bootstrap = "kafka-1:9092"
+
+    def __init__(self, topics: int = 1, partitions: int = 3) -> None:
+        self.now_ms = self._began_ms = 1_000_000
+        self.cluster_id = "made-up"
+        self.listed, self.fenced = [1, 2, 3], list[int]()
+        self.dead: set[int] = set()
+        self.paused: set[int] = set()
+        self.are_addresses_wrong = False
+        self.topics: Topics = {}
+        self.stale: dict[int, Topics] = {}
+        """What some brokers tell instead of `topics`."""
+        self.hidden: set[str] = set()
+        self.groups: dict[str, Group] = {}
+        self.versions = {api.name: api.versions.high for api in APIS.values()}
+        self.has_zookeeper = False
+        self.do_followers_answer = True
+        self.directories = ["/data"]
+        self.denied: set[str] = set()
+        self.ignored: set[str] = set()
+        """APIs that are never answered. That holds up their connection."""
+        self.requests: list[tuple[int, str, Any]] = []
+        """(broker, API, request)"""
+        self.answer_bytes: Counter[str] = Counter()
+        self._stuck: set[int] = set()
+        self._events: list[Arrived | Lost] = []
+        self._ids = 0
+        for number in range(topics):
+            self.create(f"t{number}", partitions)
+
+    def create(self, name: str, partitions: int) -> None:
+        self._ids += 1
+        replicas = [[1 + (first + at) % 3 for at in range(3)] for first in range(partitions)]
+        logs = [Log(each, each[0], [1, 2, 3]) for each in replicas]
+        self.topics[name] = self._ids.to_bytes(16, "big"), logs
+
+    def log(self, number: int, topic: str = "t0") -> Log:
+        return self.topics[topic][1][number]
+
+    def count(self, api: str) -> int:
+        return sum(name == api for _, name, _ in self.requests)
+
+    def watch(self) -> ExternalWatch:
+        kafka = self
+
+        class Timed(Driver):
+            def now_ms(self) -> int:
+                return kafka.now_ms
+
+        with mock.patch("kcluster.external.watch.Driver", Timed):
+            return ExternalWatch(Target(self), "made-up")
+
+    def run(self, watch: ExternalWatch, seconds: float) -> Update:
+        """Look for this long. Returns the last snapshot, and all events."""
+        until_ms, updates = self.now_ms + seconds * 1000, [watch.look()]
+        events = updates[0].events
+        while self.now_ms < until_ms:
+            updates = [watch.look()]
+            events += updates[0].events
+        return Update(updates[0].snapshot, events)
+
+    # --- the transport
+
+    def brokers(self) -> list[int]:
+        return [BOOTSTRAP]
+
+    def learn(self, broker_id: int, host: str, port: int) -> None:
+        pass
+
+    def send(self, broker_id: int, frame: bytes) -> bool:
+        broker = 1 if broker_id == BOOTSTRAP else broker_of_connection(broker_id)
+        if broker in self.dead or (self.are_addresses_wrong and broker_id != BOOTSTRAP):
+            return False
+        header, position = parse_request_header(memoryview(frame)[4:])
+        api, version = APIS[header.api_key], header.api_version
+        assert version <= self.versions[api.name]
+        request = decode(api.request, frame[4:], version, position)
+        self.requests.append((broker, api.name, request))
+        if broker in self.paused or api.name in self.ignored:
+            self._stuck.add(broker_id)
+        if broker_id not in self._stuck:
+            answer: Callable[[int, Any], Any] = getattr(self, f"_{api.name.lower()}")
+            body = encode_parts(answer(broker, request), version)
+            whole = b"".join(response_frame(api.key, version, header.correlation_id, body))
+            self.answer_bytes[api.name] += len(whole)
+            self._events.append(Arrived(broker_id, whole[4:]))
+        return True
+
+    def hang_up(self, broker_id: int) -> None:
+        self._stuck.discard(broker_id)
+
+    def why_lost(self, broker_id: int) -> str:
+        return "it refused the connection"
+
+    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+        events, self._events = self._events, []
+        self.now_ms += 1 if events else timeout_ms
+        return events
+
+    def fileno(self) -> int:
+        raise NotImplementedError
+
+    def next_deadline_s(self) -> float | None:
+        return None
+
+    def close(self) -> None:
+        pass
+
+    # --- the answers
+
+    def _error(self, api: str, code: int = ErrorCode.CLUSTER_AUTHORIZATION_FAILED) -> int:
+        return code if api in self.denied else 0
+
+    def _apiversions(self, broker: int, request: Any) -> Any:
+        keys = {api.key: self.versions.get(api.name) for api in APIS.values()}
+        keys |= {4: 7} if self.has_zookeeper else {}
+        return api_versions.ApiVersionsResponse(
+            api_keys=[
+                api_versions.ApiVersion(api_key=key, max_version=high)
+                for key, high in keys.items()
+                if high is not None
+            ]
+        )
+
+    def _metadata(self, broker: int, request: Any) -> Any:
+        assert not request.allow_auto_topic_creation
+        topics, found = self.stale.get(broker, self.topics), []
+        names = [name for name in topics if name not in self.hidden]
+        for name in names if request.topics is None else [each.name for each in request.topics]:
+            id, logs = topics.get(name, (bytes(16), []))
+            code = 29 if name in self.hidden else 0 if logs else 3
+            partitions = [
+                metadata.MetadataResponsePartition(
+                    partition_index=number, leader_id=log.leader, leader_epoch=log.epoch,
+                    replica_nodes=log.replicas, isr_nodes=log.isr,
+                )
+                for number, log in enumerate([] if code else logs)
+            ]  # fmt: skip
+            found.append(
+                metadata.MetadataResponseTopic(
+                    error_code=code, name=name, topic_id=id, partitions=partitions
+                )
+            )
+        brokers = [
+            metadata.MetadataResponseBroker(node_id=id, host=f"kafka-{id}", port=9092)
+            for id in self.listed
+        ]
+        return metadata.MetadataResponse(
+            brokers=brokers, cluster_id=self.cluster_id, controller_id=2, topics=found
+        )
+
+    def _listoffsets(self, broker: int, request: Any) -> Any:
+        def answer(name: str, wanted: Any) -> Any:
+            found = list_offsets.ListOffsetsPartitionResponse(
+                partition_index=wanted.partition_index
+            )
+            if name not in self.topics or wanted.partition_index >= len(self.topics[name][1]):
+                found.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                return found
+            log = self.log(wanted.partition_index, name)
+            end = log.end + log.records_per_s * (self.now_ms - self._began_ms) // 1000
+            if log.leader != broker and not (request.replica_id == -2 and self.do_followers_answer):
+                found.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
+            elif wanted.timestamp == -2:
+                found.offset = 7
+            elif request.isolation_level and log.open_at is not None:
+                found.offset = log.open_at
+            else:
+                found.offset = end - log.behind.get(broker, 0)
+            return found
+
+        return list_offsets.ListOffsetsResponse(
+            topics=[
+                list_offsets.ListOffsetsTopicResponse(
+                    name=topic.name, partitions=[answer(topic.name, p) for p in topic.partitions]
+                )
+                for topic in request.topics
+            ]
+        )
+
+    def _describelogdirs(self, broker: int, request: Any) -> Any:
+        m = describe_log_dirs
+        if "DescribeLogDirs" in self.denied:
+            return m.DescribeLogDirsResponse(error_code=self._error("DescribeLogDirs"))
+        topics = [
+            m.DescribeLogDirsTopic(
+                name=name,
+                partitions=[
+                    m.DescribeLogDirsPartition(partition_index=number, partition_size=2048)
+                    for number in range(len(logs))
+                ],
+            )
+            for name, (_, logs) in self.topics.items()
+        ]
+        return m.DescribeLogDirsResponse(
+            results=[m.DescribeLogDirsResult(log_dir=d, topics=topics) for d in self.directories]
+        )
+
+    def _describeconfigs(self, broker: int, request: Any) -> Any:
+        setting = describe_configs.DescribeConfigsResourceResult
+        configs = [setting(name="min.insync.replicas", value="2", config_source=4)]
+        configs += [setting(name="retention.ms", value="1000", config_source=1)]
+        configs += [
+            setting(name=f"some.other.setting.{at}", value="1048576", config_source=5)
+            for at in range(SETTINGS - 2)
+        ]
+        code = self._error("DescribeConfigs", ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+        return describe_configs.DescribeConfigsResponse(
+            results=[
+                describe_configs.DescribeConfigsResult(
+                    error_code=code,
+                    resource_name=each.resource_name,
+                    configs=[] if code else configs,
+                )
+                for each in request.resources
+            ]
+        )
+
+    def _describecluster(self, broker: int, request: Any) -> Any:
+        return describe_cluster.DescribeClusterResponse(
+            brokers=[
+                describe_cluster.DescribeClusterBroker(broker_id=id, is_fenced=id in self.fenced)
+                for id in self.listed + (self.fenced if request.include_fenced_brokers else [])
+            ]
+        )
+
+    def _describequorum(self, broker: int, request: Any) -> Any:
+        log = describe_quorum.TopicData(partitions=[describe_quorum.PartitionData(leader_id=100)])
+        code = self._error("DescribeQuorum")
+        return describe_quorum.DescribeQuorumResponse(error_code=code, topics=[] if code else [log])
+
+    def _listpartitionreassignments(self, broker: int, request: Any) -> Any:
+        m = list_partition_reassignments
+        return m.ListPartitionReassignmentsResponse(
+            error_code=self._error("ListPartitionReassignments"),
+            topics=[
+                m.OngoingTopicReassignment(
+                    name=name,
+                    partitions=[
+                        m.OngoingPartitionReassignment(
+                            partition_index=number, adding_replicas=log.adding
+                        )
+                    ],
+                )
+                for name, (_, logs) in self.topics.items()
+                for number, log in enumerate(logs)
+                if log.adding
+            ],
+        )
+
+    def _describetopicpartitions(self, broker: int, request: Any) -> Any:
+        """One partition for each request, so that the client has to follow the cursor."""
+        m = describe_topic_partitions
+        keys = [(t.name, n) for t in request.topics for n in range(len(self.topics[t.name][1]))]
+        cursor = request.cursor or m.Cursor()
+        (name, number), *rest = [
+            k for k in keys if k >= (cursor.topic_name, cursor.partition_index)
+        ]
+        partition = m.DescribeTopicPartitionsResponsePartition(
+            partition_index=number, eligible_leader_replicas=self.log(number, name).elr
+        )
+        return m.DescribeTopicPartitionsResponse(
+            topics=[m.DescribeTopicPartitionsResponseTopic(name=name, partitions=[partition])],
+            next_cursor=m.Cursor(topic_name=rest[0][0], partition_index=rest[0][1])
+            if rest
+            else None,
+        )
+
+    def _describeproducers(self, broker: int, request: Any) -> Any:
+        m = describe_producers
+
+        def answer(name: str, number: int) -> Any:
+            start = self.log(number, name).open_at or -1
+            producer = m.ProducerState(
+                producer_id=9, last_timestamp=5, current_txn_start_offset=start
+            )
+            return m.PartitionResponse(partition_index=number, active_producers=[producer])
+
+        return m.DescribeProducersResponse(
+            topics=[
+                m.TopicResponse(
+                    name=t.name, partitions=[answer(t.name, n) for n in t.partition_indexes]
+                )
+                for t in request.topics
+            ]
+        )
+
+    def _listtransactions(self, broker: int, request: Any) -> Any:
+        own = [list_transactions.TransactionState(transactional_id="pay")] if broker == 3 else []
+        return list_transactions.ListTransactionsResponse(transaction_states=own)
+
+    def _describetransactions(self, broker: int, request: Any) -> Any:
+        state = describe_transactions.TransactionState(
+            transactional_id="pay", producer_id=9, transaction_start_time_ms=4
+        )
+        return describe_transactions.DescribeTransactionsResponse(transaction_states=[state])
+
+    def _listgroups(self, broker: int, request: Any) -> Any:
+        own = list(self.groups.items())[broker - 1 :: 3]
+        return list_groups.ListGroupsResponse(
+            groups=[
+                list_groups.ListedGroup(
+                    group_id=name, protocol_type="consumer", group_state=g.state, group_type=g.type
+                )
+                for name, g in own
+            ]
+        )
+
+    def _describegroups(self, broker: int, request: Any) -> Any:
+        def answer(name: str) -> Any:
+            members = [
+                describe_groups.DescribedGroupMember(
+                    member_id=id, client_id=id.partition("-")[0], client_host="/host",
+                    member_assignment=encode_assignment(TopicPartition("t0", n) for n in numbers),
+                )
+                for id, numbers in self.groups[name].members.items()
+            ]  # fmt: skip
+            return describe_groups.DescribedGroup(
+                error_code=self._error("DescribeGroups", ErrorCode.GROUP_AUTHORIZATION_FAILED),
+                group_id=name, group_state=self.groups[name].state, protocol_type="consumer",
+                members=members,
+            )  # fmt: skip
+
+        assert all(self.groups[name].type == "classic" for name in request.groups)
+        return describe_groups.DescribeGroupsResponse(groups=list(map(answer, request.groups)))
+
+    def _consumergroupdescribe(self, broker: int, request: Any) -> Any:
+        m = consumer_group_describe
+
+        def answer(name: str) -> Any:
+            members = [
+                m.Member(
+                    member_id=id, client_id=id.partition("-")[0], client_host="/host",
+                    assignment=m.Assignment(
+                        topic_partitions=[m.TopicPartitions(topic_name="t0", partitions=numbers)]
+                    ),
+                )
+                for id, numbers in self.groups[name].members.items()
+            ]  # fmt: skip
+            state = self.groups[name].state
+            return m.DescribedGroup(group_id=name, group_state=state, members=members)
+
+        return m.ConsumerGroupDescribeResponse(groups=list(map(answer, request.group_ids)))
