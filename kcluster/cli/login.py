@@ -71,9 +71,19 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     return _target(cluster, bootstrap, _values(cluster))
 
 
-def external(cluster: str, bootstrap: str | None) -> Target | None:
-    """Like `target`, but None when the command line means the local cluster `cluster`."""
-    return None if bootstrap is None and command_hints.is_local() else target(cluster, bootstrap)
+def external(cluster: str, bootstrap: str | None, save_as: str | None) -> tuple[str, Target | None]:
+    """For commands that show a local cluster in more detail than any other: what to call the
+    cluster, and its `target` unless it is the local one. `save_as` is the value of --save."""
+    if bootstrap is None and command_hints.is_local():
+        if _given or save_as is not None:
+            name = next(iter(_given), "save").replace("_", "-")
+            why = "a cluster of this machine has a name, and is shown without a sign-in"
+            raise UsageError(f"--{name} needs --bootstrap", why, "-b HOST:PORT", EXIT_USAGE)
+        return cluster, None
+    to = target(cluster, bootstrap)
+    if save_as is not None:
+        _save(save_as, cluster, to)
+    return save_as or (cluster if command_hints.is_saved() else str(to.where).split(",")[0]), to
 
 
 def saved_target(name: str) -> Target | None:
@@ -84,17 +94,14 @@ def saved_target(name: str) -> Target | None:
     return None if saved is None else _target(name, saved.bootstrap, _saved_values(name))
 
 
-def save(name: str, cluster: str, to: Target | None) -> None:
-    """Save `to`, the result of `external`, under a name, if it can be reached."""
+def _save(name: str, cluster: str, to: Target) -> None:
+    """Save the address and the options under a name, if they let us connect."""
     import msgspec
 
     from kcluster.cli import output
     from kcluster.processes.small_files import replace_file
     from kcluster.supervisor_client import find, saved
 
-    if to is None:
-        why = "a cluster of this machine has a name already"
-        raise UsageError("--save needs --bootstrap", why, f"-b HOST:PORT --save {name}", EXIT_USAGE)
     if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
         why = "it is that of a cluster of this machine, or the default one"
         raise UsageError(f"the name {name} is taken", why, "kcluster ls", EXIT_USAGE)

@@ -16,10 +16,11 @@ from kcluster.cli.options import (
     ClusterName,
     Format,
     OutputFormat,
+    SaveAs,
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.command_hints import is_saved, typed
+from kcluster.command_hints import typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, address_text, counted, printable, time_text
 from kcluster.observe.composing import ask_snapshot
@@ -54,6 +55,7 @@ REASSIGNMENT_LEGEND = "  + being added  - being removed"
 def status(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
+    save: SaveAs = None,
     output_format: OutputFormat = Format.TABLE,
     watch: bool = flag("-w, --watch", "Update the output until Ctrl-C."),
     wait_healthy: bool = flag("--wait-healthy", "Wait until the cluster has no problem."),
@@ -73,9 +75,7 @@ def status(
     kcluster status --wait-healthy --timeout 1m
     """
     timeout_s = None if timeout is None else milliseconds(timeout) / 1000
-    external = login.external(cluster, bootstrap)
-    if external is not None and not is_saved():
-        cluster = str(external.where).split(",")[0]
+    cluster, external = login.external(cluster, bootstrap, save)
     if watch:
         _watch(cluster, external, output_format)
     with _asking(cluster, external) as ask:

@@ -13,7 +13,6 @@ import typer
 from kcluster.cli import login, output
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, SaveAs, milliseconds
 from kcluster.cli.parameters import flag, option
-from kcluster.command_hints import is_saved
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import running_cluster
 
@@ -75,20 +74,17 @@ def top(
     if read_only and allow_changes:
         why = "the one disables the keys that the other enables"
         raise UsageError("--read-only cannot be used with --allow-changes", why, "", 2)
-    external = login.external(cluster, bootstrap)
-    if save is not None and not IS_TAB:
-        login.save(save, cluster, external)
+    cluster, external = login.external(cluster, bootstrap, None if IS_TAB else save)
     problem = "" if web or IS_TAB else no_screen_because()
     if problem:
         raise UsageError(
             "the screen needs a terminal",
             problem,
-            f"kcluster status --watch{_suffix(cluster)}",
+            f"kcluster status --watch{_suffix(cluster) if external is None else ''}",
         )
     if external is None:
         running_cluster(cluster)
     else:
-        cluster = save or (cluster if is_saved() else str(external.where).split(",")[0])
         read_only = not allow_changes
     if web and not IS_TAB:
         from kcluster.cli.top_web import serve

@@ -61,6 +61,7 @@ def test_a_saved_name_means_the_address_and_the_sign_in(
     (directory / "wrong").write_text("hidden")
     assert "refuses user alice" in run(f"{save} wrong --save prod")[1]
     assert "prod" not in run("ls")[1]
+    assert "--user needs --bootstrap" in run("status --user alice")[1]
     assert "is taken" in run(f"{save} alice --save dev")[1]
     assert "-c prod means" in run(f"{save} alice --save prod")[1]
     assert PASSWORD not in (directory / "home/.saved/prod.json").read_text()
