@@ -15,6 +15,7 @@ offsets     topic offsets, topic trim
 cleanup     topic cleanup
 chaos_run   chaos run, ls and show
 top_web     top --web
+grep        the progress of consume --grep
 
 The remaining files help several commands: `records` for produce and consume, `kafka` for requests
 to a broker, `suggest` and `elsewhere` for corrections of wrong command lines, `ahead` for a fast

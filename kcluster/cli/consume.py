@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import enum
+import shlex
 import signal
+import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 import typer
 
 from kcluster.cli import output, records, waiting
+from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted, where
 from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName
 from kcluster.cli.parameters import argument, flag, option
@@ -69,14 +72,19 @@ def consume(
         "Join this consumer group: share the partitions with its other members, and start"
         " at its committed offsets.",
     ),
-    start: str = option(
+    start: str | None = option(
         "--from POSITION",
         "Where to start: start, end, an offset, -100 (the last 100 records of each"
-        " partition), @12:00, @2026-01-31T12:00, or @-5m. With -g, this applies only to"
-        " partitions without a committed offset.",
-        "end",
+        " partition), @12:00, @2026-01-31T12:00, or @-5m. The default is end, and with --grep"
+        " start. With -g, this applies only to partitions without a committed offset.",
     ),
-    count: int | None = option("-n, --count N", "Exit after N records.", min=1),
+    text: str | None = option(
+        "--grep TEXT",
+        "Print only records that have this text in their key, their value or a header. It is no"
+        " pattern, and upper and lower case differ.",
+    ),
+    ignores_case: bool = flag("--ignore-case", "With --grep, ignore upper and lower case."),
+    count: int | None = option("-n, --count N", "Exit after N records are printed.", min=1),
     partition: list[int] | None = option(
         "-p, --partition N", "Read only this partition; can be repeated.", min=0
     ),
@@ -108,8 +116,11 @@ def consume(
     \b
     kcluster consume orders --from start -e
     kcluster consume orders -g billing              # as a member of a group
+    kcluster consume orders --grep customer-7 -e    # search the whole topic
     kcluster consume orders -f '%p %o %k %s\\n'
     """
+    if start is None:
+        start = "end" if text is None else "start"
     position, at = records.position(start), where(cluster, bootstrap)
     if template is not None and output_format is Output.JSONL:
         raise UsageError("-f and -o jsonl exclude each other", "-f prints text, not JSON",
@@ -122,6 +133,8 @@ def consume(
             2,
         )
 
+    _check_grep(text, group, f"kcluster consume {' '.join(topics)}{at}", ignores_case=ignores_case)
+    grep = None if text is None else Grep(text, ignores_case=ignores_case)
     parts = None if template is None else records.format_of(template)
 
     def write(taken: list[Consumed]) -> None:
@@ -134,7 +147,7 @@ def consume(
 
     reading = _Reading(
         topics, position, at, write, count, rate, exits_at_end=exit_at_end,
-        isolation=isolation_level,
+        isolation=isolation_level, grep=grep,
     )  # fmt: skip
     with records.reach(cluster, bootstrap) as transport:
         try:
@@ -153,6 +166,24 @@ def consume(
             raise
 
 
+def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:
+    """Raise UsageError for options that make no search. `command` begins the hints."""
+    if text == "" or (text is None and ignores_case):
+        raise UsageError(
+            "there is no text to search for",
+            "--ignore-case needs --grep" if text is None else "the text of --grep is empty",
+            f"{command} --grep TEXT -e",
+            2,
+        )
+    if text is not None and group is not None:
+        raise UsageError(
+            "-g and --grep exclude each other",
+            f"group {group} would commit the records that do not match, and never get them",
+            f"{command} --grep {shlex.quote(text)} -e",
+            2,
+        )
+
+
 class _Reading:
     """What the command reads, and how many records it has printed."""
 
@@ -167,12 +198,14 @@ class _Reading:
         *,
         exits_at_end: bool,
         isolation: Isolation,
+        grep: Grep | None = None,
     ) -> None:
         """`at`: the result of `kafka.where`, for hints. `limit`: most records to print. `rate`:
         most records per second."""
         self.topics = topics
         self.position = position
         self.isolation = isolation
+        self.grep = grep
         self._at = at
         self._write = write
         self._limit = limit
@@ -185,7 +218,7 @@ class _Reading:
         """Topics that did not exist when the command began."""
         self._idle_at: float | None = time.monotonic() + IDLE_S
         """When to print that the command waits for records. None when that has been printed, or a
-        record was read."""
+        record was read without --grep."""
 
     def is_over(self, consumer: Consumer) -> bool:
         return self._count == self._limit or (self._exits_at_end and consumer.is_at_end)
@@ -203,30 +236,41 @@ class _Reading:
             allowed = int((now - self._due) * self._rate) + 1
             left = allowed if left is None else min(left, allowed)
         taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self._exits_at_end)
-        note_deleted(consumer.take_deleted())
+        deleted = consumer.take_deleted()
+        if self.grep is not None and (deleted or (taken and sys.stdout.isatty())):
+            self.grep.erase()
+        note_deleted(deleted)
         if taken:
             if self._rate is not None:
                 self._due += len(taken) / self._rate
             self._write(taken)
             self._count += len(taken)
-            self._idle_at = None
-        elif self._idle_at is not None and time.monotonic() >= self._idle_at:
+            if self.grep is None:
+                self._idle_at = None
+        if self.grep is not None:
+            self.grep.count(len(taken), sum(deleted.values()))
+        if not taken and self._idle_at is not None and time.monotonic() >= self._idle_at:
             self._print_idle(consumer)
         return taken
 
     def _print_idle(self, consumer: Consumer) -> None:
-        if consumer.is_at_end and consumer.assignment:
+        if consumer.is_at_end and consumer.assignment and not self._exits_at_end:
             self._idle_at = None
+            if self.grep is not None:
+                self.grep.report()
             begins_at_end = self.position.place is Place.END
             also = "; use --from start to read existing ones" if begins_at_end else ""
+            if self.grep is not None and not begins_at_end:
+                also = "; use -e to exit at the end"
             output.note(f"waiting for new records{also}")
             if self.isolation is Isolation.READ_COMMITTED:
                 command = f"kcluster transaction ls{self._at}"
                 output.note(f"records of open transactions follow after their commit: {command}")
 
     def report(self) -> None:
-        """Print the number of records when Ctrl-C ends the command."""
-        output.note(f"\n{counted(self._count, 'record')} read")
+        """Print the number of records when Ctrl-C ends the command. A search reports itself."""
+        if self.grep is None:
+            output.note(f"\n{counted(self._count, 'record')} read")
 
     def look_for_topics(self, consumer: Consumer) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a
@@ -269,10 +313,11 @@ class _Reading:
 def _alone(transport: Transport, reading: _Reading, partitions: list[int] | None) -> None:
     consumer = Consumer(transport, isolation_level=reading.isolation.value, patience=WAIT_FOR_TOPIC)
     reading.look_for_topics(consumer)
-    for topic in reading.topics:
-        consumer.assign(topic, partitions, reading.position)
-    while not reading.is_over(consumer):
-        reading.poll(consumer, ALONE_POLL_MS)
+    with nullcontext() if reading.grep is None else reading.grep.searching(consumer):
+        for topic in reading.topics:
+            consumer.assign(topic, partitions, reading.position)
+        while not reading.is_over(consumer):
+            reading.poll(consumer, ALONE_POLL_MS)
 
 
 def _as_member(transport: Transport, reading: _Reading, group: str) -> None:

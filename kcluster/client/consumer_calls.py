@@ -24,8 +24,10 @@ from kcluster.client_core.consumer_settings import consumer_settings
 from kcluster.client_core.exchange import Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import CLASSIC, MembershipSettings
+from kcluster.client_core.places import Progress
 from kcluster.errors import ApiError, ErrorCode, TransactionAborted, UsageError
 from kcluster.model import TopicPartition
+from kcluster.wire.record_search import Search
 
 BEGINNING: Final = From()
 
@@ -205,6 +207,19 @@ class ConsumerCalls(Runner):
             if self._core.group is not None:
                 return self._core.group.is_at_end()
             return not self._core.reader.has_records and self._core.reader.is_at_end()
+
+    def progress(self) -> dict[TopicPartition, Progress]:
+        """How far `poll` has come in each partition in which reading has begun."""
+        with self._using():
+            return self._core.reader.progress()
+
+    @checked
+    def search(self, text: str, *, ignores_case: bool = False) -> None:
+        """Let `poll` return only records that have this text in their key, their value or a header.
+        Most of the others are not decoded. Call this before the first `poll`."""
+        search = Search([text], ignores_case=ignores_case) if text else None
+        with self._using():
+            self._core.reader.buffer.search = search
 
     def take_deleted(self) -> dict[TopicPartition, int]:
         """How many records of each partition were skipped since the last call, because they were

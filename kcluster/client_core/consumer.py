@@ -32,7 +32,7 @@ from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, s
 from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import fetch_request, list_offsets_request
 from kcluster.client_core.fetched_batch import FetchedBatch
-from kcluster.client_core.places import Consumed, From, Place
+from kcluster.client_core.places import Consumed, From, Place, Progress
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
@@ -213,6 +213,17 @@ class ConsumerCore:
             tp: state.batches[0].next_offset if state.batches else state.position
             for tp, state in self._partitions.items()
         }
+
+    def progress(self) -> dict[TopicPartition, Progress]:
+        """How far `take` has come in each partition in which reading has begun."""
+        found = {}
+        for tp, offset in self.next_offsets().items():
+            state = self._partitions[tp]
+            if state.begin_offset >= 0:
+                # After OFFSET_OUT_OF_RANGE, `start` has the position until the next one is known.
+                at = offset if offset >= 0 else state.start.value
+                found[tp] = Progress(state.begin_offset, at, max(at, state.end_offset))
+        return found
 
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset to *fetch* of each partition; -1 while it is not known."""
@@ -475,7 +486,8 @@ class ConsumerCore:
             is_aborted = aborted is not None and aborted.has(header)
             if header.record_count and not (is_aborted or header.is_control):
                 batch = buffer[position : position + header.size]
-                self.buffer.add(state, FetchedBatch(batch, header, state.position))
+                fetched = FetchedBatch(batch, header, state.position, self.buffer.search)
+                self.buffer.add(state, fetched)
             # Compaction may have removed the last records of the batch, but `last_offset` stays.
             state.position = max(state.position, header.last_offset + 1)
             state.epochs.note(header.base_offset, header.leader_epoch)

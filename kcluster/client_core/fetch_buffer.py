@@ -16,6 +16,7 @@ from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import Consumed
 from kcluster.model import TopicPartition
+from kcluster.wire.record_search import Search
 
 
 class FetchBuffer:
@@ -28,6 +29,10 @@ class FetchBuffer:
         self.damaged: list[tuple[AssignedPartition, str]] = []
         """Partitions in which `take` has found records that cannot be decoded, with the reason.
         Their position is that of these records. The caller removes them."""
+        self.search: Search | None = None
+        """With a search, `take` returns only its matches, and only `buffer_bytes` is a bound. A
+        search takes thousands of records at once. If their partition were left out of the next
+        request, the broker would hold that for `max_wait_ms` when the others are at their end."""
         self._settings = settings
         self._half_bytes = max(1, settings.buffer_bytes // 2)
         self._ready: OrderedDict[TopicPartition, AssignedPartition] = OrderedDict()
@@ -46,7 +51,7 @@ class FetchBuffer:
         records of paused partitions fill the buffer: the caller then drops them."""
         return (
             not state.is_silent
-            and state.buffered < self._settings.buffer_records
+            and (state.buffered < self._settings.buffer_records or self.search is not None)
             and not (self._ready and self.size_bytes >= self._half_bytes)
         )
 

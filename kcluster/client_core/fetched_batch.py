@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.errors import RemoteProtocolError
+from kcluster.wire.record_search import Search
 from kcluster.wire.records import BatchHeader, Record, read_sized_parts
 
 BATCH_OVERHEAD_BYTES: Final = 500
@@ -17,14 +18,16 @@ RECORD_OVERHEAD_BYTES: Final = 200
 
 
 class FetchedBatch:
-    """The records of a batch with offsets from `wanted` on."""
+    """The records of a batch with offsets from `wanted` on; with a search, only its matches."""
 
     __slots__ = (
         "_first", "_parts", "_records", "_unread", "decoded_bytes", "encoded_bytes", "next_offset",
         "problem",
     )  # fmt: skip
 
-    def __init__(self, batch: memoryview, header: BatchHeader, wanted: int) -> None:
+    def __init__(
+        self, batch: memoryview, header: BatchHeader, wanted: int, search: Search | None = None
+    ) -> None:
         """The batch is copied, so that it does not keep the whole response in memory."""
         self.problem = ""
         """Why the rest of the batch cannot be decoded; empty if it can."""
@@ -35,13 +38,15 @@ class FetchedBatch:
         """The memory of the part that was decoded last."""
         self._first = 0
         self._unread = header.record_count
-        self._parts = read_sized_parts(bytes(batch))
+        read = read_sized_parts if search is None else search.read_sized_parts
+        self._parts = read(bytes(batch))
         self._records: list[Record] = []
 
     @property
     def left(self) -> int:
         """How many records are left; 0 when all have been taken. Parts that are not decoded yet may
-        have records below `wanted`, which are counted here but never returned."""
+        have records below `wanted`, or records that do not match. They are counted here but never
+        returned."""
         return len(self._records) - self._first + self._unread
 
     def take(self, limit: int | None) -> list[Record]:
@@ -63,6 +68,9 @@ class FetchedBatch:
         while self._unread and not self._records:
             try:
                 records, size = next(self._parts)
+            except StopIteration:
+                self._unread = 0  # The other records do not match the search.
+                return
             except RemoteProtocolError as error:
                 self.problem = str(error)
                 self._unread = 0

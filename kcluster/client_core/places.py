@@ -40,6 +40,16 @@ class From:
     value: int = 0
 
 
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How far a consumer has come in a partition."""
+
+    begin_offset: int
+    next_offset: int
+    end_offset: int
+    """The end of the log when reading began, or `next_offset` if that is larger."""
+
+
 class Consumed(msgspec.Struct, frozen=True, gc=False):
     """A record, and the partition it was read from."""
 

@@ -20,6 +20,9 @@ Of consumer groups, `group_watch` has the data, `group_course` computes rates an
 `group_why` finds causes, `group_rows` draws, `group_rebalances` has their history, and
 `group_members` has the members that the screen has started.
 
+Of records, `record_reading` fetches ranges, `record_window` and `record_matches` choose them for
+the list and for a search, and `record_list` and `record_text` draw them.
+
 Only `app`, `canvas`, `terminal` and `web.driver` use Textual. All other files can be tested without
 a terminal.
 """

@@ -1,7 +1,8 @@
-"""Reads ranges of offsets from the leaders of a topic's partitions, for the page Records.
+"""Reads ranges of offsets from the leaders of a topic's partitions, for the lists of records.
 
 Unlike a consumer, it returns everything that takes an offset: also records of open and aborted
 transactions, and the markers that end transactions. Of large records it keeps only the beginning.
+With a search, it returns only the matches, and no markers.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ from kcluster.client_core.admin import Ask, Operation
 from kcluster.errors import ErrorCode
 from kcluster.wire.markers import decode_marker
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
-from kcluster.wire.records import BatchHeader, Header, Record, batches, read_parts
+from kcluster.wire.record_search import Search
+from kcluster.wire.records import BatchHeader, Header, Record, batches, read_sized_parts
 
 FETCH_VERSION: Final = 12
 FETCH_MS: Final = 5_000
@@ -26,6 +28,9 @@ REQUEST_BYTES: Final = 4 << 20
 KEPT_BYTES: Final = 2_048
 """Of each key, value and header, this number of bytes is kept."""
 KEPT_HEADERS: Final = 32
+
+EXCERPT_BYTES: Final = 300
+"""This number of bytes of a value is kept on each side of the place where a match begins."""
 
 OPEN, ABORTED, MARKER = "open", "aborted", "marker"
 """The states of records that consumers with read_committed do not get."""
@@ -44,6 +49,8 @@ class Range(NamedTuple):
     """The reading ends after this number of records."""
     is_oldest: bool = False
     """Whether the partition has no records before this range."""
+    keeps_last: bool = False
+    """Whether the whole range is read, and the last `limit` records are kept."""
 
 
 @dataclass(slots=True)
@@ -62,8 +69,10 @@ class Seen:
     state: str = ""
     """OPEN, ABORTED, MARKER, or "" for an ordinary record."""
     is_cut: bool = False
-    text: str = ""
-    """The text in which the filter searches; made when it is first needed."""
+    excerpt: tuple[bytes, bytes] = b"", b""
+    """The bytes of the value before a match of a search, and from the match on."""
+    order_ms: int = 0
+    """The time by which it is ordered among the matches of a search."""
 
     @property
     def offset(self) -> int:
@@ -75,34 +84,49 @@ class Part:
     """What was read of one range."""
 
     range: Range
+    first: int
+    """The offset from which on `rows` has all records."""
     next: int
     """The offset up to which it was read, exclusive."""
     rows: list[Seen] = field(default_factory=list)
+    size_bytes: int = 0
+    """The size of the batches that were read."""
+    first_ms: int | None = None
+    """The largest timestamp in the first of them."""
+    error: ErrorCode = ErrorCode.NONE
 
 
 def read_ranges(
-    topic: str, ranges: Sequence[Range], *, is_whole: bool = False
+    topic: str, ranges: Sequence[Range], *, is_whole: bool = False, search: Search | None = None
 ) -> Operation[list[Part]]:
     """Read these ranges. When a leader refuses or does not answer, the reading of its ranges ends
     early. `is_whole`: keep all bytes of the records."""
-    parts = [Part(each, each.offset) for each in ranges]
+    parts = [Part(each, each.offset, each.offset) for each in ranges]
     left = parts
     while left:
         asked = list(_requests(topic, left))
         responses = yield [ask for ask, _ in asked]
-        advanced = []
+        advanced: list[Part] = []
         for (_, some), response in zip(asked, responses, strict=True):
             found = {each.range.partition: each for each in some}
+            before = sum(part.next for part in some)
+            for part in some:
+                part.error = ErrorCode.BROKER_NOT_AVAILABLE
             for data in _partitions(response):
                 part = found[data.partition_index]
-                before = part.next
-                if data.error_code == ErrorCode.NONE and data.records:
-                    _take(part, data, is_whole=is_whole)
-                is_full = len(part.rows) >= part.range.limit
-                if before < part.next < part.range.until and not is_full:
-                    advanced.append(part)
+                part.error = ErrorCode(data.error_code)
+                if not part.error and data.records:
+                    _take(part, data, search, is_whole=is_whole)
+            # A partition gets no records when those of the others fill the response (KIP-74).
+            if sum(part.next for part in some) > before:
+                advanced += filter(_goes_on, some)
         left = advanced
     return parts
+
+
+def _goes_on(part: Part) -> bool:
+    has_room = part.range.keeps_last or len(part.rows) < part.range.limit
+    return has_room and part.next < part.range.until and not part.error
 
 
 def _requests(topic: str, parts: Iterable[Part]) -> Iterator[tuple[Ask, list[Part]]]:
@@ -135,17 +159,21 @@ def _partitions(response: object) -> Iterator[PartitionData]:
         yield from topic.partitions
 
 
-def _take(part: Part, data: PartitionData, *, is_whole: bool) -> None:
+def _take(part: Part, data: PartitionData, search: Search | None, *, is_whole: bool) -> None:
     """Add the records of a response. Its buffer is valid only during this call."""
     buffer = data.records
     assert buffer is not None
     is_settled = part.next < part.range.stable
     aborted = AbortedBatches(data.aborted_transactions or ())
+    read = read_sized_parts if search is None else search.read_sized_parts
     for position, header in batches(buffer):
         is_aborted = aborted.has(header)
         if header.base_offset >= part.range.until:
             part.next = part.range.until
             return
+        part.size_bytes += header.size
+        if part.first_ms is None:
+            part.first_ms = header.max_timestamp
         state = ""
         if header.is_control:
             state = MARKER
@@ -153,15 +181,21 @@ def _take(part: Part, data: PartitionData, *, is_whole: bool) -> None:
             state = ABORTED
         elif header.is_transactional and not is_settled:
             state = OPEN
-        for records in read_parts(buffer, position):
-            part.rows += [
-                _seen(part.range.partition, header, record, state, is_whole=is_whole)
-                for record in records
-                if part.next <= record.offset < part.range.until
-            ]
-            if len(part.rows) > part.range.limit:
-                part.next = part.rows[part.range.limit].offset
-                del part.rows[part.range.limit :]
+        limit = part.range.limit
+        for records, _ in () if search and header.is_control else read(buffer, position):
+            wanted = [each for each in records if part.next <= each.offset < part.range.until]
+            for record in wanted[-limit - 1 :] if part.range.keeps_last else wanted[: limit + 1]:
+                seen = _seen(part.range.partition, header, record, state, is_whole=is_whole)
+                if search and (value := record.value) and (at := search.position_in(value)) >= 0:
+                    before = value[max(0, at - EXCERPT_BYTES) : at]
+                    seen.excerpt = before, value[at : at + EXCERPT_BYTES]
+                part.rows.append(seen)
+            if len(part.rows) > limit and part.range.keeps_last:
+                part.first = part.rows[-limit - 1].offset + 1
+                del part.rows[:-limit]
+            elif len(part.rows) > limit:
+                part.next = part.rows[limit].offset
+                del part.rows[limit:]
                 return
         part.next = min(part.range.until, header.last_offset + 1)
 

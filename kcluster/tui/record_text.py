@@ -94,15 +94,3 @@ def headers_in_one_line(seen: Seen, form: str, width: int) -> str:
         if sum(map(len, found)) > width:
             break
     return " ".join(found)
-
-
-def search_text(seen: Seen) -> str:
-    """The text in which the filter searches."""
-    if not seen.text:
-        record = seen.record
-        contents = [record.key, *(value for _, value in record.headers), record.value]
-        words = [content.decode("utf-8", "replace") for content in contents if content]
-        words += [name for name, _ in record.headers]
-        words += [NULL] * (record.value is None) + [seen.state]
-        seen.text = " ".join((str(record.offset), *words))
-    return seen.text

@@ -12,6 +12,7 @@ Record batches: the same bytes in requests, between brokers and on disk
     batch_header        names the fields of their headers
     record_skim, record_walk, piecewise, compression, varint
                         read only what is needed, in parts when a batch is large
+    record_search       finds the records that contain a text
     group_records, consumer_group_records, consumer_protocol
                         what the records of `__consumer_offsets` contain
     latest_records      the last record of each key

@@ -389,17 +389,22 @@ def read_sized_parts(
     batch: Buffer, position: int = 0, limit: int | None = None
 ) -> Iterator[tuple[list[Record], int]]:
     """The parts of `read_parts`, each with its size in bytes after decompression."""
-    header, packed = _packed_records(batch, position)
+    header, packed = packed_records(batch, position)
     for body, count in record_parts(packed, header.compression, header.record_count, limit):
-        if not 0 <= count * LEAST_RECORD_BYTES <= len(body):
-            raise RemoteProtocolError(f"{count} records in {len(body)} bytes")
-        try:
-            records, at = _read_all(header, body, count)
-        except IndexError:
-            raise RemoteProtocolError("a record is cut short") from None
-        if at != len(body):
-            raise RemoteProtocolError("bytes after the last record")
-        yield records, at
+        yield read_part(header, body, count), len(body)
+
+
+def read_part(header: BatchHeader, body: bytes, count: int) -> list[Record]:
+    """Decode `count` decompressed records of a batch, which must fill `body`."""
+    if not 0 <= count * LEAST_RECORD_BYTES <= len(body):
+        raise RemoteProtocolError(f"{count} records in {len(body)} bytes")
+    try:
+        records, at = _read_all(header, body, count)
+    except IndexError:
+        raise RemoteProtocolError("a record is cut short") from None
+    if at != len(body):
+        raise RemoteProtocolError("bytes after the last record")
+    return records
 
 
 def _read_all(header: BatchHeader, body: bytes, count: int) -> tuple[list[Record], int]:
@@ -482,7 +487,7 @@ def _read_all(header: BatchHeader, body: bytes, count: int) -> tuple[list[Record
     return records, at
 
 
-def _packed_records(batch: Buffer, position: int) -> tuple[BatchHeader, memoryview]:
+def packed_records(batch: Buffer, position: int) -> tuple[BatchHeader, memoryview]:
     """The header of a batch, and the bytes of its records, still compressed."""
     header = read_header(batch, position)
     if header.magic != MAGIC:

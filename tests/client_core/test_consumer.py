@@ -7,9 +7,11 @@ import pytest
 
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.places import Progress
 from kcluster.errors import ErrorCode
 from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
+from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record, build_batch, crc_of
 from tests.client_core.cluster_of_lists import ClusterOfLists
 
@@ -60,6 +62,28 @@ def test_reading_begins_at_the_given_position(start: From, first: int) -> None:
     core = consumer()
     core.assign("orders", None, start, 0)
     assert read(cluster, core) == list(range(first, 30))
+
+
+def test_a_search_goes_on_after_a_kill_and_a_deletion_and_knows_how_far_it_is() -> None:
+    cluster, core = filled(), consumer()
+    core.buffer.search = Search(["1"])
+    core.assign("orders", None, From(Place.OFFSET, 2), 0)
+    while not (first := core.take(1)):
+        cluster.step(core)
+    assert (first[0].offset, core.progress()) == (10, {TP: Progress(2, 11, 30)})
+    cluster.kill(cluster.logs[TP].leader)
+    cluster.logs[TP].log_start_offset = 18
+    assert read(cluster, core) == [11, 18, 19, 21]
+    assert (core.progress(), core.deleted) == ({TP: Progress(2, 30, 30)}, {TP: 6})
+
+
+def test_a_search_does_not_wait_for_a_partition_that_is_at_its_end() -> None:
+    cluster, core = filled(), consumer(buffer_records=2)
+    cluster.create("orders", 4)
+    core.buffer.search = Search(["29"])
+    core.assign("orders", [0, 3], From(), 0)
+    assert read(cluster, core) == [29]
+    assert cluster.now_ms < core.settings.max_wait_ms
 
 
 @pytest.mark.parametrize("later_batches", [1, 20])

@@ -55,6 +55,22 @@ def test_records_go_round_through_json(cluster: LiveCluster, topic: str) -> None
     ]  # fmt: skip
 
 
+def test_grep_begins_at_the_start_and_says_how_far_it_has_looked(
+    cluster: LiveCluster, topic: str
+) -> None:
+    assert produce(topic, "a:Köln\nb:Bonn\nKÖLN:c\nd:köln\n".encode(), "-K", ":")[0] == 0
+    command = ("consume", topic, "-c", "live", "--grep")
+    done = kcluster(*command, "Köln", "-e")
+    assert (done.stdout, done.stderr) == ("Köln\n", "searched 4 offsets: 1 match\n")
+    done = kcluster(*command, "köln", "--ignore-case", "-n", "2")
+    assert done.stdout == "Köln\nc\n"
+    assert done.stderr.splitlines() == [
+        "searched 3 of 4 offsets (75%): 2 matches", f"not searched: {topic}-0 from offset 3",
+    ]  # fmt: skip
+    assert "exclude each other" in kcluster(*command, "a", "-g", topic).stderr
+    assert "is empty" in kcluster(*command, "").stderr
+
+
 def test_produce_says_when_it_has_created_its_topic(cluster: LiveCluster, topic: str) -> None:
     says = [kcluster("produce", f"{topic}-new", "hi", "-c", "live").stderr for _ in range(2)]
     assert [each.count("did not exist, and was created") for each in says] == [1, 0]
@@ -163,6 +179,8 @@ def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic
     done = subprocess.run([*command, *READ_COMMITTED], capture_output=True, check=True)
     assert done.stdout == b"committed\n"
     assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"
+    assert consumed(topic, "--grep", "ted") == "committed\naborted\n"
+    assert consumed(topic, "--grep", "ted", *READ_COMMITTED) == "committed\n"
     assert consumed(topic) == "aborted\ncommitted\n"
 
 

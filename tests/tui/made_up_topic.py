@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kcluster.client_core.admin import Ask, Operation
+from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import (
@@ -61,6 +62,8 @@ class Topic:
         self.logs = [Log() for _ in range(partitions)]
         self.asked = 0
         """How many Fetch requests were answered."""
+        self.refused_below = 0
+        """Fetches from a lower offset get an error."""
 
     def write(self, partition: int, *records: Record) -> None:
         self.logs[partition].add(records)
@@ -93,6 +96,10 @@ class Topic:
         request: Any = ask.request
         found = []
         for wanted in request.topics[0].partitions:
+            if wanted.fetch_offset < self.refused_below:
+                code = ErrorCode.NOT_LEADER_OR_FOLLOWER
+                found.append(PartitionData(partition_index=wanted.partition, error_code=code))
+                continue
             log, taken = self.logs[wanted.partition], b""
             for last, batch in log.batches:
                 is_readable = last < (log.stable if request.isolation_level else log.end)

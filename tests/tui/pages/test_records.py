@@ -80,12 +80,36 @@ def test_the_list_goes_on_above_the_first_row(screen: Screen) -> None:
     assert "live" not in text
 
 
-def test_a_search_shows_the_records_that_contain_all_words(screen: Screen) -> None:
+def test_the_picture_of_a_search_for_all_words_in_any_case(screen: Screen) -> None:
     fill(screen)
-    found = rows(screen.see(LARGE, *OPEN_MADE, ["not yet"], *"/user-6 true", "enter"))
-    assert found
-    assert all("user-6" in row and '"paid":true' in row for row in found)
-    assert len(rows(screen.see(LARGE, *OPEN_MADE, ["not yet"], *"/tea", "escape"))) > len(found)
+    value = b"x" * 50_000 + b" far inside: TRUE"
+    screen.topic.write(0, Record(value, b"user-6", timestamp=NOON_MS))
+    text = screen.see(SMALL, *OPEN_MADE, *"/User-6 true", "enter", ["searched all"])
+    assert_golden("matches-80x24", text)
+
+
+def test_a_match_far_back_is_shown_between_its_neighbours(screen: Screen) -> None:
+    screen.topic.write(1, *(Record(b"<%d>" % n, timestamp=NOON_MS + n) for n in range(3_000)))
+    text = screen.see(
+        SMALL, *OPEN_MADE, *"/<77>", "enter", ["1 match", "searched all 3,000 offsets"],
+        "enter", ["partition 1", "<72>", "<82>"], "escape", ["1 match"], "escape",
+    )  # fmt: skip
+    [chosen] = [line for line in screen.pictures[1].splitlines() if line.startswith("│▸")]
+    assert "<77>" in chosen
+    assert "records of made, all partitions" in text
+
+
+def test_escape_stops_a_search_that_says_how_far_it_has_looked(screen: Screen) -> None:
+    numbered(screen, 300)
+    screen.topic.refused_below = 100
+
+    def answer() -> None:
+        screen.topic.refused_below = 0
+
+    screen.see(
+        SMALL, *OPEN_MADE, *"/99", "enter", ["waits for partition 0: NOT_LEADER"], "escape", answer,
+        ["2 matches", "searched 66% of 300 offsets", "stopped"], "right", ["3 matches"],
+    )  # fmt: skip
 
 
 def test_one_partition_can_be_shown_alone(screen: Screen) -> None:

@@ -1,0 +1,201 @@
+"""The records of a whole topic that contain some words, the newest first."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+
+from kcluster.model import counted
+from kcluster.tui import keys
+from kcluster.tui.dialog import Prompt
+from kcluster.tui.keys import Key
+from kcluster.tui.lines import Line, Row, clean, width_of
+from kcluster.tui.page import Host
+from kcluster.tui.record_list import COPY, FORMAT, RecordList
+from kcluster.tui.record_matches import RecordMatches
+from kcluster.tui.record_reading import EXCERPT_BYTES, Part, Seen
+from kcluster.tui.record_text import BYTES
+from kcluster.tui.record_window import CLOSE, LATEST_MS, ROWS_MAX, Read
+from kcluster.wire.record_search import Search
+
+SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")
+GO_ON = Key("right", "go_on", "→", "go on", "continue a search that was stopped")
+
+
+def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
+    """Asks for the words. `search` is not called without any."""
+    hint = "words in keys, headers and values; enter searches"
+    return Prompt("search", hint, text=text, done=lambda text: text.split() and search(text))
+
+
+class Matches(RecordList):
+    name = "Matches"
+    keys = (SEARCH, GO_ON, FORMAT, COPY)
+    hint = "enter: show in its partition"
+
+    def __init__(
+        self, host: Host, topic: str, partition: int | None, text: str, show: Callable[[Seen], None]
+    ) -> None:
+        """`show` opens a match in its surroundings."""
+        super().__init__(host, topic, partition)
+        self._show = show
+        self._look_for(text)
+
+    def _look_for(self, text: str) -> None:
+        self._words = text.split()
+        self._marked = re.compile(f"({'|'.join(map(re.escape, self._words))})", re.IGNORECASE)
+        self._search = Search(self._words, ignores_case=True)
+        self._begin()
+
+    # --- data -----------------------------------------------------------------------------
+
+    def _begin(self) -> None:
+        self._matches = RecordMatches()
+        self._asked: Read | None = None
+        """The last read that was planned for these matches."""
+        self._next = self.cursor = None
+        self._is_stopped = False
+
+    def _took_logs(self) -> None:
+        self._matches.update(self._logs)
+
+    def _next_read(self) -> Read | None:
+        if self._is_stopped:
+            return None
+        matches = self._matches
+        place = self._place(matches.rows)
+        if len(matches.rows) - place < CLOSE:
+            matches.pass_over()
+            self._first = max(0, self._first - place + self._place(matches.rows))
+        # New matches must not push the row under the cursor out of the list.
+        self._asked = matches.next_read(follows=place == 0 or len(matches.rows) < ROWS_MAX // 2)
+        return self._asked
+
+    def _took(self, read: Read, parts: Sequence[Part]) -> bool:
+        if read is self._asked and not self._is_stopped:
+            self._matches.took(read, parts)
+        return True
+
+    def failed(self, problem: str) -> None:
+        super().failed(problem)
+        self._matches.slow_down()
+
+    # --- lines ----------------------------------------------------------------------------
+
+    def rows(self) -> Sequence[Seen]:
+        return self._matches.rows
+
+    def title(self) -> str:
+        where = self._topic if self._partition is None else f"{self._topic}-{self._partition}"
+        return clean(f"search for {' '.join(self._words)} in {where}")
+
+    def _shown(self, count: int) -> str:
+        is_complete = self._matches.back_to_ms() is None and not self._missing()
+        self.nothing = "no record has these words" if is_complete else "no match so far"
+        if passed := self._matches.passed:
+            return f"matches {passed + 1:,}-{passed + count:,}, home: newest"
+        return counted(count, "match")
+
+    def _missing(self) -> list[int]:
+        """The partitions whose leaders have not said since the search began what they have."""
+        return [index for index in self._indexes if index not in self._matches.partitions]
+
+    def foot(self, width: int, height: int) -> list[Line]:
+        """How far the search has looked, and what it does."""
+        done, total = self._matches.offsets()
+        searched = f"all {counted(total, 'offset')}"
+        if (back_ms := self._matches.back_to_ms()) is not None or done < total or self._missing():
+            searched = f"{100 * done // max(1, total)}% of {counted(total, 'offset')}"
+        if back_ms is not None and 0 <= back_ms < LATEST_MS:
+            searched += f", back to {self._time(back_ms, 0)}"
+        row, (state, style) = Row().add(f" searched {searched}; "), self._state()
+        if row.width + len(state) > width:
+            return [row.line(width), Row().add(f" {state}", style).line(width)]
+        return [row.add(state, style).line(width)]
+
+    def _state(self) -> tuple[str, str]:
+        """What the search does, and the style for it."""
+        unfinished = self._matches.unfinished()
+        if not self._indexes:
+            return "the topic was deleted", "warn"
+        if self._is_stopped:
+            return "stopped; → goes on", "warn"
+        if any(not each.is_waiting for each in unfinished.values()):
+            return "searching; esc stops", "good"
+        for index, each in unfinished.items():
+            why = each.error.name if each.error else "no leader"
+            return f"waits for partition {index}: {why}", "warn"
+        if missing := self._missing():
+            return f"waits for partition {missing[0]}: no leader", "warn"
+        if self._matches.back_to_ms() is not None:
+            return "scroll down for older matches", "dim"
+        return "esc goes back" if self._matches.passed else "new records are searched, too", "dim"
+
+    def _value(self, row: Seen, room: int) -> str:
+        """The beginning of the value, or the part with the match if that lies beyond it."""
+        before, rest = (re.sub(r"\s", " ", each.decode(errors="replace")) for each in row.excerpt)
+        before, rest = clean(before), clean(rest)
+        is_visible = width_of(before + max(self._words, key=len)) < room
+        if self._format == BYTES or (is_visible and len(row.excerpt[0]) < EXCERPT_BYTES):
+            return super()._value(row, room)
+        kept = max(1, room // 4, room - 1 - width_of(rest))
+        before = before[-kept:]
+        while width_of(before) > kept:
+            before = before[1:]
+        return f"…{before}{rest}"
+
+    def line(self, row: Seen, width: int) -> Line:
+        """The row, with the words marked in its key, headers and value."""
+        line = super().line(row, width)
+        place, contents = line[:3], line[3:]
+        return place + tuple(
+            (piece, "reverse" if number % 2 else style)
+            for text, style in contents
+            for number, piece in enumerate(self._marked.split(text))
+            if piece
+        )
+
+    # --- keys -----------------------------------------------------------------------------
+
+    def active_keys(self) -> Sequence[Key]:
+        return [key for key in self.keys if key is not GO_ON or self._is_stopped]
+
+    def move(self, by: int) -> None:
+        """Home goes to the newest match, also if that has to be found again."""
+        if by <= -ROWS_MAX and self._matches.passed:
+            self._begin()
+            self.update()
+            return
+        super().move(by)
+        if self._place(self.rows()) == 0:
+            self.cursor = None  # It stays on the newest match.
+        self._plan()
+
+    def click(self, x: int, y: int) -> None:
+        """One click is enough to show a match."""
+        at = self._first + y - self._top
+        if self._top <= y < self._top + self.room and at < len(self.rows()):
+            self.cursor = self.key_of(self.rows()[at])
+            self.enter()
+
+    def enter(self) -> None:
+        if (seen := self.chosen()) is not None:
+            self._show(seen)
+
+    def undo(self) -> bool:
+        """Escape stops a search that runs, before it leaves the page."""
+        if self._is_stopped or not self._matches.unfinished():
+            return False
+        self._is_stopped, self._next = True, None
+        return True
+
+    def on_go_on(self) -> None:
+        self._is_stopped = False
+        self._plan()
+
+    def on_filter(self) -> None:
+        def search(text: str) -> None:
+            self._look_for(text)
+            self.update()
+
+        self.host.ask(search_prompt(" ".join(self._words), search))
