@@ -1,0 +1,109 @@
+"""What a schema can do, whatever its format.
+
+schema = parse(SchemaType.AVRO, text, references={})
+schema.text                       # equal for schemas that are the same
+schema.cannot_read(earlier)       # empty when `schema` is backward compatible
+"""
+
+from __future__ import annotations
+
+import abc
+import enum
+import importlib
+import shlex
+import sys
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from kcluster.errors import KclusterError, UsageError
+
+TEXT_BYTES_MAX: Final = 1 << 20
+"""The largest schema. Each is stored in one record, which brokers limit to about this size."""
+
+DEPTH_MAX: Final = 100
+"""How deeply the text of a schema can be nested, and how long a chain of references can be."""
+
+
+class SchemaType(enum.StrEnum):
+    AVRO = "AVRO"
+    JSON = "JSON"
+    PROTOBUF = "PROTOBUF"
+
+
+class InvalidSchema(KclusterError):
+    """A text is no schema, or exceeds a limit. The message says where and why."""
+
+
+class InvalidValue(KclusterError):
+    """A value, or its bytes, does not fit a schema. The message says where and why."""
+
+
+class Schema(abc.ABC):
+    type: ClassVar[SchemaType]
+
+    text: str
+    """The canonical text, which a registry stores. Two schemas with the same references are the
+    same if these are equal."""
+
+    @abc.abstractmethod
+    def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
+        """`references` has the schemas to which this one refers directly, by the name of the
+        reference. Raises InvalidSchema."""
+
+    @classmethod
+    @abc.abstractmethod
+    def names_in(cls, text: str) -> list[str]:
+        """The names of the references that a text needs. Raises InvalidSchema."""
+
+    @abc.abstractmethod
+    def normalized(self) -> str:
+        """The text for `normalize=true`, in which also the order that has no meaning is fixed."""
+
+    def serialized(self) -> str:
+        """The text for `format=serialized`, which only differs for Protobuf."""
+        return self.text
+
+    @abc.abstractmethod
+    def cannot_read(self, writer: Schema) -> list[str]:
+        """Why this schema cannot read all data of `writer`, which has the same type: one sentence
+        for each incompatibility, with its place in the schema. Empty if it can."""
+
+    @abc.abstractmethod
+    def decode(self, data: bytes) -> object:
+        """The value, made of what JSON can have. `data` is what follows the id of the schema in a
+        record; for Protobuf, it begins with the path of the message type. Raises InvalidValue."""
+
+    @abc.abstractmethod
+    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        """The inverse of `decode`. Protobuf takes the message type from its name `message`, else
+        from `like`, which is earlier data, else it takes the first. Raises InvalidValue."""
+
+
+_CLASSES: Final = {
+    SchemaType.AVRO: ("avro_schema", "AvroSchema", "avro"),
+    SchemaType.JSON: ("json_schema", "JsonSchema", "jsonschema"),
+    SchemaType.PROTOBUF: ("protobuf_schema", "ProtobufSchema", "protobuf"),
+}
+"""The module and the class of each format, and the packages that it needs."""
+
+
+def class_of(kind: SchemaType) -> type[Schema]:
+    """Raises UsageError when the libraries of this format are not installed."""
+    module, name, packages = _CLASSES[kind]
+    try:
+        found: type[Schema] = getattr(importlib.import_module(f"kcluster.schemas.{module}"), name)
+    except ModuleNotFoundError as error:
+        raise UsageError(
+            f"schemas of the type {kind} need the module {error.name}, which is not installed",
+            "it belongs to the extra `registry` of kcluster",
+            f"{shlex.quote(sys.executable)} -m pip install {packages}",
+        ) from None
+    return found
+
+
+def parse(kind: SchemaType, text: str, references: Mapping[str, Schema]) -> Schema:
+    """Raises InvalidSchema, or UsageError as `class_of` does."""
+    size = len(text.encode(errors="replace"))
+    if size > TEXT_BYTES_MAX:
+        raise InvalidSchema(f"the schema has {size:,} bytes; the limit is {TEXT_BYTES_MAX:,}")
+    return class_of(kind)(text, references)
