@@ -20,6 +20,9 @@ Of consumer groups, `group_watch` has the data, `group_course` computes rates an
 `group_why` finds causes, `group_rows` draws, `group_rebalances` has their history, and
 `group_members` has the members that the screen has started.
 
+An external cluster, which is known only through Kafka's requests, has the same pages. They draw
+what its snapshot knows, and offer the keys that `Key.only` allows.
+
 Of records, `record_reading` fetches ranges, `record_window` and `record_matches` choose them for
 the list and for a search, and `record_list` and `record_text` draw them.
 

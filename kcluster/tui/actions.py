@@ -14,7 +14,8 @@ from kcluster.model import COORDINATOR
 from kcluster.observe.event_traces import FaultSet, read_as
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, words_of
 from kcluster.tui.dialog import Choice, Menu
 from kcluster.tui.view import View
@@ -49,12 +50,16 @@ class Action:
     """The note while it runs."""
     done: str
     """The note when it has succeeded."""
-    carry_out: Callable[[ControlClient], object]
+    carry_out: Callable[[], object]
     """Raises an error of kcluster when it fails. A text that it returns replaces `done`."""
 
 
-def _send(command: c.Command) -> Callable[[ControlClient], object]:
-    return lambda control: control.command(command, TIMEOUT_MS)
+def _send(view: View, command: c.Command) -> Callable[[], object]:
+    def send() -> object:
+        with connect(view.name) as control:
+            return control.command(command, TIMEOUT_MS)
+
+    return send
 
 
 def _line(view: View, words: str) -> str:
@@ -80,13 +85,13 @@ def on_processes(view: View, command: ProcessCommand) -> Action:
         case _:
             done = f"{names} runs" if isinstance(command, c.Start) else f"{names} runs again"
     line = _line(view, words_of(command))
-    return Action(line, command.ids[0], f"{verb.doing} {names}", done, _send(command))
+    return Action(line, command.ids[0], f"{verb.doing} {names}", done, _send(view, command))
 
 
 def add_broker(view: View) -> Action:
     return Action(
         _line(view, "add-broker"), -1, "adding a broker", "a broker was added",
-        _send(c.AddBroker()),
+        _send(view, c.AddBroker()),
     )  # fmt: skip
 
 
@@ -95,7 +100,7 @@ def isolate(view: View, id: int) -> Action:
     return Action(
         _line(view, f"fault link {side}-all"), id, f"isolating {_name(id)}",
         f"{_name(id)} and the other processes do not hear each other",
-        _send(c.SetFault(LinkFault([id], [], drop=True))),
+        _send(view, c.SetFault(LinkFault([id], [], drop=True))),
     )  # fmt: skip
 
 
@@ -103,11 +108,15 @@ def heal(view: View, number: int | None = None) -> Action:
     """End one fault, or all."""
     if number is None:
         return Action(
-            _line(view, "heal"), -1, "ending all faults", "no fault is active", _send(c.Heal())
+            _line(view, "heal"),
+            -1,
+            "ending all faults",
+            "no fault is active",
+            _send(view, c.Heal()),
         )
     return Action(
         _line(view, f"heal {number}"), -1, f"ending fault {number}", f"fault {number} has ended",
-        _send(c.Heal([number])),
+        _send(view, c.Heal([number])),
     )  # fmt: skip
 
 
@@ -122,13 +131,12 @@ def end_outage(view: View, outage: Outage) -> Action:
 
 
 def elect_leaders(view: View) -> Action:
-    def elect(control: ControlClient) -> None:
+    def elect() -> None:
         from kcluster.supervisor_client.requests import any_broker  # noqa: PLC0415 - slow
         from kcluster.wire.messages import elect_leaders as el  # noqa: PLC0415
 
-        states = control.states()
-        with BusClient() as servers:
-            broker = any_broker(states, servers, view.name)
+        with connect(view.name) as control, BusClient() as servers:
+            broker = any_broker(control.states(), servers, view.name)
             answer = broker.request(
                 el.ElectLeadersRequest(
                     election_type=PREFERRED, topic_partitions=None, timeout_ms=TIMEOUT_MS
@@ -150,7 +158,7 @@ def lose_records(view: View, partition: PartitionStatus) -> Action:
     been told that they are written."""
     name = f"{partition.topic}-{partition.partition}"
 
-    def carry_out(_: ControlClient) -> str:
+    def carry_out() -> str:
         from kcluster.chaos.leader_ahead import kill_leader_ahead  # noqa: PLC0415 - slow
 
         texts = kill_leader_ahead(view.name, name).texts

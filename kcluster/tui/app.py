@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import io
+import re
 import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import ClassVar, TypeVar
+from typing import TypeVar
 
 from textual import events
 from textual.app import App, ComposeResult
@@ -25,7 +26,7 @@ from kcluster.tui.feeds import LoadFeed, PageFeed, carry_out, text_of, work
 from kcluster.tui.frame import BROKERS_LINE, Frame
 from kcluster.tui.load_figures import LoadState
 from kcluster.tui.page import Page
-from kcluster.tui.pages import BAR, load
+from kcluster.tui.pages import bar_of, load
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
@@ -37,6 +38,8 @@ from kcluster.wire.control import Stop
 LEAVE_RUNNING, STOP_CLUSTER = "running", "stop"
 WHEEL = 3
 """The number of rows by which the mouse wheel moves."""
+NAME_MAX = 100
+"""The longest name of the file of a picture."""
 
 T = TypeVar("T")
 
@@ -46,8 +49,6 @@ class Top(App[str]):
 
     ENABLE_COMMAND_PALETTE = False
     CSS = "Screen { background: ansi_default; overflow: hidden; }"
-    PAGES: ClassVar[dict[str, str]] = {name[0]: name for name in BAR}
-    """The names of the pages in the bar, by their keys."""
 
     class Found(Message):
         """The watch has found something."""
@@ -84,7 +85,9 @@ class Top(App[str]):
         self._watch = watch
         self._page_feed: PageFeed | None = None
         self._load_feed: LoadFeed | None = None
-        self._frame = Frame(view, BAR)
+        self._bar = {name[0]: name for name in bar_of(view)}
+        """The names of the pages in the bar, by their keys."""
+        self._frame = Frame(view, bar_of(view))
         self._canvas = Canvas(self.draw, self.click, self.scroll, view.palette)
 
     @property
@@ -146,6 +149,9 @@ class Top(App[str]):
         width, height = self._canvas.size
         if height:
             self._canvas.show(self._frame.draw(self.pages, self.dialog, width, height))
+        if self._watch is not None and self.view.is_external:
+            named = (page.watched() for page in reversed(self.pages))
+            self._watch.show(next(filter(None, named), []))
 
     # --- what pages use -------------------------------------------------------------------
 
@@ -198,7 +204,8 @@ class Top(App[str]):
 
     def may_change(self) -> bool:
         if self.view.is_read_only:
-            self.view.show_note("not possible: this screen was started with --read-only", "warn")
+            how = "without --allow-changes" if self.view.is_external else "with --read-only"
+            self.view.show_note(f"not possible: this screen was started {how}", "warn")
         return not self.view.is_read_only and self.view.snapshot is not None
 
     def do(self, action: actions.Action) -> None:
@@ -214,7 +221,7 @@ class Top(App[str]):
 
             self.do_soon(show)
 
-        carry_out(view.name, action, ended)
+        carry_out(action, ended)
 
     # --- keys and clicks ------------------------------------------------------------------
 
@@ -246,12 +253,12 @@ class Top(App[str]):
                 self.dialog = None
             if is_used:
                 return True
-        if (page := self.PAGES.get(key)) is not None:
+        if (page := self._bar.get(key)) is not None:
             self._record("page", page)
             self.go(load(page))
             return True
         for target, entries in ((self.page, self.page.active_keys()), (self, keys.KEYS)):
-            for entry in entries:
+            for entry in self.view.offered(entries):
                 if key in entry.keys.split(","):
                     if not entry.breaks or self.may_change():
                         self._call(target, entry, key)
@@ -295,7 +302,7 @@ class Top(App[str]):
         elif self.view.snapshot is not None and y >= self._frame.page_top:
             self.page.click(x, y - self._frame.page_top)
         elif self.view.snapshot is not None and y == BROKERS_LINE:
-            id = self._frame.process_at(x)
+            id = self._frame.process_at(x, self._canvas.size.width)
             if id is not None:
                 self.view.select(id)
         self.draw()
@@ -359,13 +366,14 @@ class Top(App[str]):
         from kcluster.tui.svg import save  # noqa: PLC0415 - rarely needed
 
         view = self.view
+        # The name of an external cluster may be an address.
+        name = re.sub(r"[^\w.-]+", "-", f"kcluster-{view.name}")[:NAME_MAX]
         if self.is_web:
-            name = f"kcluster-{view.name}.svg"
-            self.deliver_text(io.StringIO(self.picture()), save_filename=name)
+            self.deliver_text(io.StringIO(self.picture()), save_filename=f"{name}.svg")
             view.show_note("the picture is among the downloads of your browser", "good")
             return
         try:
-            path = save(self.picture(), Path.cwd(), f"kcluster-{view.name}")
+            path = save(self.picture(), Path.cwd(), name)
         except (OSError, UsageError) as problem:
             view.show_note(f"the picture cannot be saved: {text_of(problem)}", "bad")
         else:
@@ -373,7 +381,7 @@ class Top(App[str]):
 
     def action_help(self) -> None:
         page = self.page
-        self._toggle(Help, lambda: Help(self, page, BAR))
+        self._toggle(Help, lambda: Help(self, page, bar_of(self.view)))
 
     def _toggle(self, kind: type[Page], make: Callable[[], Page]) -> None:
         """Open a page, or go back when it is shown already."""
@@ -434,7 +442,7 @@ class Top(App[str]):
 
     def action_leave(self) -> None:
         view = self.view
-        if view.is_read_only or view.problem or view.snapshot is None:
+        if view.is_read_only or view.is_external or view.problem or view.snapshot is None:
             self._leave(LEAVE_RUNNING)
         else:
             self.dialog = self._leave_menu = actions.leave_menu(

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kcluster.model import COORDINATOR, counted
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from kcluster.model import COORDINATOR, address_text, counted
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
 from kcluster.tui import figures
 from kcluster.tui.history import Traffic
-from kcluster.tui.lines import Line, Row, beside, box, clean, left, right
+from kcluster.tui.lines import Line, Row, Span, beside, box, clean, cut, left, right, width_of
 from kcluster.tui.panels import percent, state_of
 from kcluster.tui.places import Places
 from kcluster.tui.symbols import Symbols, block
@@ -20,9 +23,13 @@ DISK_WARNS, DISK_BAD = 0.9, 0.97
 
 STATE = 14
 """The width of a state in the table, such as "✗ KILLED 59s"."""
+ONE_LINE_REST = 10
+"""The room that a broker needs in `one_line` beside its id, on average."""
+GRAPH_MIN, GRAPH_MAX = 8, 40
+"""The widths of the graph in the table of an external cluster."""
 
 
-def one_line(view: View) -> Places[int]:
+def one_line(view: View, width: int) -> Places[int]:
     """One line with the state of all processes, for pages that do not show them."""
     snapshot = view.snapshot
     assert snapshot is not None
@@ -30,9 +37,14 @@ def one_line(view: View) -> Places[int]:
     statuses: list[tuple[int, str, BrokerStatus | CoordinatorStatus]] = [
         (broker.id, f"{broker.id}", broker) for broker in snapshot.brokers
     ]
-    coordinator = (COORDINATOR, f"{view.coordinator_key} coordinator", snapshot.coordinator)
-    for id, name, status in (*statuses, coordinator):
-        symbol, state, style = state_of(status, snapshot.at_ms, view.symbols)
+    if snapshot.external is None:
+        statuses.append((COORDINATOR, f"{view.coordinator_key} coordinator", snapshot.coordinator))
+    elif sum(len(name) + ONE_LINE_REST for _, name, _ in statuses) > width:
+        statuses = [(b.id, f"{b.id}", b) for b in snapshot.brokers if not view.answers(b)]
+        row.add(f" {counted(len(snapshot.brokers) - len(statuses), 'broker')} ")
+        row.add(f"{view.symbols.up} up  ", "good")
+    for id, name, status in statuses:
+        symbol, state, style = _seen_state(id, status, snapshot, view.symbols)
         is_selected = view.selected == id
         row.place(
             id,
@@ -41,6 +53,19 @@ def one_line(view: View) -> Places[int]:
         )  # fmt: skip
         row.add("  ")
     return row
+
+
+def _seen_state(
+    id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
+) -> tuple[str, str, str]:
+    """As `state_of`. An external cluster may still list a broker that the screen cannot reach."""
+    if (
+        snapshot.external is not None
+        and status.state == "running"
+        and id in snapshot.external.silent
+    ):
+        return symbols.warns, "no answer", "warn"
+    return state_of(status, snapshot.at_ms, symbols)
 
 
 def cards(view: View, width: int) -> list[Line]:
@@ -152,6 +177,8 @@ def table(view: View, width: int, height: int, *, with_coordinator: bool) -> lis
     snapshot = view.snapshot
     assert snapshot is not None
     inner = width - 2
+    if snapshot.external is not None:
+        return _external_table(view, snapshot, width, height)
     # ID STATE CPU RSS | IN graph rate OUT | DISK LOGS SEG | LEAD LAG
     # One blank at the end. A narrow screen leaves out CPU, RSS and DISK.
     fixed = 4 + STATE + 6 + 6 + 6 + 5 + 6 + 7 + 1
@@ -175,6 +202,71 @@ def table(view: View, width: int, height: int, *, with_coordinator: bool) -> lis
     hidden = len(snapshot.brokers) - len(shown)
     hint = f"{hidden} more" if hidden > 0 else ""
     return box("brokers", rows, width, height, view.symbols, hint=hint)
+
+
+class _Column(NamedTuple):
+    name: str
+    cells: list[Span]
+    """One for each broker."""
+    is_number: bool = True
+
+    @property
+    def width(self) -> int:
+        """With the gap between two columns."""
+        return 2 + max([len(self.name), *(width_of(text) for text, _ in self.cells)])
+
+    def fitted(self, text: str, width: int) -> str:
+        return right(text, width) if self.is_number else left(f"  {text}", width)
+
+
+def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: int) -> list[Line]:
+    """The table with what Kafka's requests tell. A column is left out when nothing in it is known,
+    and on a narrow screen."""
+    found, symbols = snapshot.brokers, view.symbols
+
+    def column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
+        return _Column(name, [(text, "") for text in texts], is_number)
+
+    states = [_seen_state(each.id, each, snapshot, symbols) for each in found]
+    addresses = (clean(address_text(b.host, b.port)) if b.host else figures.NONE for b in found)
+    columns = [
+        _Column("STATE", [(f"{mark} {text}", style) for mark, text, style in states], False),
+        column("ADDRESS", (cut(text, width // 3) for text in addresses), is_number=False),
+        column("RACK", (clean(b.rack or figures.NONE) for b in found), is_number=False),
+        column("REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in found)),
+        _Column("DISK", [(_percent_of(b.disk_share), _disk_style(b.disk_share)) for b in found]),
+        column("LOGS", (figures.size(b.size) for b in found)),
+        column("LEADS", (str(b.leads) for b in found)),
+        column("REPLICAS", (str(b.replicas) for b in found)),
+        _Column("LAG", [(figures.count(b.max_lag), "warn" if b.max_lag else "") for b in found]),
+    ]
+    columns = [each for each in columns if any(text != figures.NONE for text, _ in each.cells)]
+    digits = max([2, *(len(str(each.id)) for each in found)])
+    room = width - digits - 4
+    for name in ("REPLICAS", "DISK", "RACK", "ADDRESS"):
+        if sum(each.width for each in columns) > room:
+            columns = [each for each in columns if each.name != name]
+    widths = [each.width for each in columns]
+    graph = min(GRAPH_MAX, room - sum(widths) - 2)
+    head = Row().add(f" {'ID':<{digits}}")
+    shown = _shown_in_table(view, height - 3)
+    rows = {each.id: Row() for each in shown}
+    for id, row in rows.items():
+        row.add(symbols.cursor if id == view.selected else " ", "focus")
+        row.add(f"{id:<{digits}}", "title" if id == view.selected else "")
+    for each, wide in zip(columns, widths, strict=True):
+        has_graph = each.name == "REC/S" and graph >= GRAPH_MIN
+        head.add(" " * (graph + 2) * has_graph + each.fitted(each.name, wide))
+        for broker, (text, style) in zip(found, each.cells, strict=True):
+            if (own := rows.get(broker.id)) is None:
+                continue
+            if has_graph:
+                traffic = view.traffic[broker.id]
+                own.add("  ").extend(spark(list(traffic.records_in), traffic, graph, symbols))
+            own.add(each.fitted(text, wide), style)
+    hidden = len(found) - len(shown)
+    lines = [head.line(base="dim"), *(row.line() for row in rows.values())]
+    return box("brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0))
 
 
 def _shown_in_table(view: View, room: int) -> list[BrokerStatus]:

@@ -7,14 +7,14 @@ from collections.abc import Callable, Sequence
 
 from kcluster.client.admin import Admin
 from kcluster.command_hints import typed
-from kcluster.supervisor_client.control import ControlClient
 from kcluster.tui.actions import DEFAULT_CLUSTER, TIMEOUT_MS, Action
 from kcluster.tui.view import View
 
 
 def command_line(view: View, command: str, arguments: Sequence[str], *, after: str = "") -> str:
     """`command` are the words of the command, and `after` follows its arguments unquoted."""
-    suffix = "" if view.name == DEFAULT_CLUSTER else f" -c {view.name}"
+    # For an external cluster, `typed` repeats the options with which the screen was started.
+    suffix = "" if view.is_external or view.name == DEFAULT_CLUSTER else f" -c {view.name}"
     # Only the command itself is adapted: what users have typed may contain "kcluster", too.
     words = typed(f"kcluster {command}{suffix}").removesuffix(suffix)
     return f"{words} {shlex.join(arguments)}{suffix}{after}"
@@ -26,7 +26,7 @@ def client_action(
 ) -> Action:  # fmt: skip
     """The arguments of the command are as for `command_line`."""
 
-    def act(_: ControlClient) -> object:
+    def act() -> object:
         with view.admin(TIMEOUT_MS) as admin:
             return carry_out(admin)
 

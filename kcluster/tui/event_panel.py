@@ -81,6 +81,8 @@ def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     subject = (
         "this screen" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
     )
+    if view.is_external and subject == "coordinator":
+        subject = "cluster"
     after = f" +{more} more" if more else ""
     text = clean(event.text)
     if is_wide and event.process >= 0 and event.topic:

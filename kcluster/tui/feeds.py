@@ -1,6 +1,6 @@
 """Background threads that fetch data for the screen and pass it to a callback.
 
-carry_out   runs one action over a connection of its own
+carry_out   runs one action in a thread
 work        calls any function in a thread
 PageFeed    the data of a page, fetched again and again while the page is shown
 LoadFeed    figures of a checked load, which runs in a child process
@@ -20,7 +20,6 @@ import msgspec
 from kcluster import interpreter
 from kcluster.chaos.published import Figures, Verdict
 from kcluster.errors import KclusterError
-from kcluster.supervisor_client.find import connect
 from kcluster.tui.actions import LOAD, Action
 from kcluster.tui.page import Page
 from kcluster.tui.watch_feed import problem_text
@@ -28,16 +27,13 @@ from kcluster.tui.watch_feed import problem_text
 T = TypeVar("T")
 
 
-def carry_out(
-    cluster: str, action: Action, ended: Callable[[str, str], object]
-) -> threading.Thread:
+def carry_out(action: Action, ended: Callable[[str, str], object]) -> threading.Thread:
     """Run the action in a thread, which then calls `ended` with the error, or with "", and with
     what the action has returned if that is text."""
 
     def act() -> None:
         try:
-            with connect(cluster) as control:
-                result = action.carry_out(control)
+            result = action.carry_out()
         except KclusterError as problem:
             ended(problem_text(problem), "")
         else:

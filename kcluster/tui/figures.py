@@ -21,6 +21,13 @@ def count(number: int | None) -> str:
     return f"{scaled:.0f}T"
 
 
+def records_rate(per_s: float | None) -> str:
+    """Records per second: 0, <1, 212, 9.1k."""
+    if per_s is None:
+        return NONE
+    return count(int(per_s + 0.5)) if per_s >= 1 or not per_s else "<1"
+
+
 def size(number: float | None) -> str:
     """Bytes in units of 1024: 51K, 6.1M, 82M."""
     if number is None:

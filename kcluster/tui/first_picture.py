@@ -14,7 +14,7 @@ from rich.segment import Segment, Segments
 from rich.style import Style
 
 from kcluster.tui.frame import Frame
-from kcluster.tui.pages import BAR
+from kcluster.tui.pages import bar_of
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.view import View
 
@@ -39,7 +39,7 @@ class FirstPicture:
 
     def show(self, view: View) -> None:
         host: Any = SimpleNamespace(view=view)  # a page needs no more until a key is pressed
-        lines = Frame(view, BAR).draw([Overview(host)], None, *self._console.size)
+        lines = Frame(view, bar_of(view)).draw([Overview(host)], None, *self._console.size)
         segments = []
         for line in lines:
             segments += [Segment(text, Style.parse(view.palette.rich(name))) for text, name in line]

@@ -54,7 +54,7 @@ class Frame:
             lines += [fit((), width)] * (height - len(lines) - len(below)) + below
         else:
             if height >= BROKERS_FROM and not pages[-1].has_brokers:
-                lines.append(brokers.one_line(view).line(width))
+                lines.append(brokers.one_line(view, width).line(width))
             self.page_top = len(lines)
             page = pages[-1].draw(width, height - len(lines) - len(below))
             lines += [*page, *below]
@@ -81,9 +81,9 @@ class Frame:
         row.add("Shift+letter", "dim")
         return row
 
-    def process_at(self, x: int) -> int | None:
+    def process_at(self, x: int, width: int) -> int | None:
         """The process at this column of the line about the brokers."""
-        return brokers.one_line(self._view).at(x) if self.page_top > BROKERS_LINE else None
+        return brokers.one_line(self._view, width).at(x) if self.page_top > BROKERS_LINE else None
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
         """The last line: a prompt, a note, or the list of keys."""
@@ -96,8 +96,8 @@ class Frame:
             if width - row.width < KEYS_WIDTH_MIN:
                 return row.line(width)
         text = keys.brief(
-            width - row.width, view.digits, page.active_keys(), view.selected_state,
-            is_read_only=view.is_read_only,
+            width - row.width, view.digits, view.offered(keys.KEYS),
+            view.offered(page.active_keys()), view.selected_state, is_read_only=view.is_read_only,
         )  # fmt: skip
         return row.add(text, "dim").line(width)
 

@@ -198,8 +198,9 @@ def line(
     text = Row().add(left(indent + cut_partition(*tp, wide - len(indent) - 1), wide))
     text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
     if end is None:
-        is_known = tp in watch.partitions
-        text.add(right("no leader" if is_known else "deleted", OFFSET), "bad")
+        status = watch.partitions.get(tp)
+        reason = "deleted" if status is None else "no leader" if status.is_offline else "not known"
+        text.add(right(reason, OFFSET), "bad")
     else:
         text.add(right(str(end), OFFSET))
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")

@@ -22,8 +22,11 @@ from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.group_course import NOBODY_READS, Course, Outlook
+from kcluster.tui.view import View
 
 EVERY_S: Final = 1.0
+EXTERNAL_EVERY_S: Final = 2.0
+"""The ends of the logs of an external cluster do not arrive more often."""
 SHARE: Final = 0.005
 """A page uses at most this share of a core to ask for groups: large answers come less often."""
 
@@ -51,8 +54,8 @@ class Found(NamedTuple):
 class GroupFeed:
     """Used by one thread."""
 
-    def __init__(self, cluster: str) -> None:
-        self._cluster = cluster
+    def __init__(self, view: View) -> None:
+        self._view = view
         self._admin: Admin | None = None
         self._listed: list[GroupListing] = []
         self._list_at = 0.0
@@ -67,7 +70,7 @@ class GroupFeed:
         began_s = time.thread_time()
         is_first = self._admin is None
         if self._admin is None:
-            self._admin = Admin(cluster=self._cluster, timeout_ms=GROUPS_MS)
+            self._admin = self._view.admin(GROUPS_MS)
         admin = self._admin
         is_whole = time.monotonic() >= self._whole_at
         known = {each.group for each in self._listed}
@@ -81,7 +84,8 @@ class GroupFeed:
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
-        self.every_s = max(EVERY_S, used_s / SHARE if not is_whole else 0)
+        least_s = EXTERNAL_EVERY_S if self._view.is_external else EVERY_S
+        self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
         return Found(int(now_s * 1000), listed, committed, described)
 
     def close(self) -> None:

@@ -22,6 +22,8 @@ class Traffic:
 
     bytes_in: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
     bytes_out: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
+    records_in: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
+    """Records per second. An external cluster has these in place of the bytes."""
     was_running: deque[bool] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
     """Whether the process ran at each sample. The graph then shows no bar, rather than a zero."""
     cpu: float | None = None
@@ -40,6 +42,17 @@ class Traffic:
     @property
     def rate_out(self) -> float | None:
         return self.bytes_out[-1] if self.bytes_out else None
+
+    @property
+    def records_per_s(self) -> float | None:
+        return self.records_in[-1] if self.records_in and self.was_running[-1] else None
+
+    def add_records(self, per_s: float | None, at_ms: int, *, is_running: bool) -> None:
+        """Take a rate that is known already, in place of `update`."""
+        if per_s is not None and at_ms - self._at_ms >= STEP_MS:
+            self._at_ms = at_ms
+            self.records_in.append(per_s)
+            self.was_running.append(is_running)
 
     def update(self, status: BrokerStatus | CoordinatorStatus, at_ms: int) -> None:
         counters = status.counters if isinstance(status, BrokerStatus) else None

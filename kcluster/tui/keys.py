@@ -7,7 +7,7 @@ used by several pages.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from kcluster.model import COORDINATOR
 
@@ -26,39 +26,47 @@ class Key(NamedTuple):
     """Its text on the help page."""
     breaks: bool = False
     """Whether it changes the cluster, which --read-only forbids."""
+    only: Literal["local", "external", None] = None
+    """The kind of cluster for which it is offered; None for both. An external cluster is known only
+    through Kafka's requests."""
 
 
 KEYS = (
     Key("1,2,3,4,5,6,7,8,9", "select", "1-9", "broker",
-        "select a broker; n and N select the next and the previous one"),
-    Key("0", "select(0)", "0", "", ""),
+        "select a broker; n and N select the next and the previous one", only="local"),
+    Key("0", "select(0)", "0", "", "", only="local"),
     Key("C", f"select({COORDINATOR})", "C", "",
-        "select the coordinator; 0 does the same when no broker has the id 0"),
-    Key("n", "next_broker(1)", "n", "", ""),
+        "select the coordinator; 0 does the same when no broker has the id 0", only="local"),
+    Key("n", "next_broker(1)", "n N", "", "go through the brokers when not all have room",
+        only="external"),
+    Key("n", "next_broker(1)", "n", "", "", only="local"),
     Key("N", "next_broker(-1)", "N", "", ""),
-    Key("k", "kill", "k", "kill", "kill the selected process with a signal", True),
-    Key("p", "pause", "p", "pause", "pause it (SIGSTOP), or resume it (SIGCONT)", True),
-    Key("r", "restart", "r", "restart", "restart it, or start it if it does not run", True),
-    Key("s", "stop", "s", "stop", "stop it gracefully: its leaderships move away first", True),
+    Key("k", "kill", "k", "kill", "kill the selected process with a signal", True, "local"),
+    Key("p", "pause", "p", "pause", "pause it (SIGSTOP), or resume it (SIGCONT)", True, "local"),
+    Key("r", "restart", "r", "restart", "restart it, or start it if it does not run", True,
+        "local"),
+    Key("s", "stop", "s", "stop", "stop it gracefully: its leaderships move away first", True,
+        "local"),
     Key("c", "faults", "c", "faults",
-        "list and end faults, cause others, elect leaders, add a broker", True),
+        "list and end faults, cause others, elect leaders, add a broker", True, "local"),
     Key("g", "load", "g", "load",
-        "start to write checked records; again: stop and see what was lost", True),
+        "start to write checked records; again: stop and see what was lost", True, "local"),
     Key("up,down,pageup,pagedown,home,end", "move", "↑ ↓", "",
         "move the cursor, or scroll; also page up, page down, home and end"),
     Key("enter", "enter", "enter", "", "go into what is under the cursor"),
     Key("escape", "escape", "esc", "", "go back, or clear what was typed"),
     Key("e", "events", "e", "events", "list all events"),
     Key("v", "level", "v", "", "choose which events are shown: the main ones, all, or one type"),
-    Key("u", "clients", "u", "", "list the connected clients, and the user of each"),
-    Key("l", "log", "l", "log", "show the log of the selected process"),
-    Key("x", "run", "x", "", "run the command of the open lesson", True),
+    Key("u", "clients", "u", "", "list the connected clients, and the user of each", only="local"),
+    Key("l", "log", "l", "log", "show the log of the selected process", only="local"),
+    Key("x", "run", "x", "", "run the command of the open lesson", True, "local"),
     Key("S", "save", "S", "",
         "save the screen as a picture (SVG) in the current directory, or as a download"),
     Key("space", "freeze", "space", "freeze", "freeze the screen; again: catch up"),
     Key("question_mark", "help", "?", "help", "show this page"),
     Key("q,ctrl+c", "leave", "q", "quit",
-        "leave the screen; it asks whether the cluster keeps running"),
+        "leave the screen; it asks whether the cluster keeps running", only="local"),
+    Key("q,ctrl+c", "leave", "q", "quit", "leave the screen", only="external"),
 )  # fmt: skip
 """The keys that work on every page, besides the capital letters of the pages in the bar."""
 
@@ -78,19 +86,19 @@ def uses(entries: Sequence[Key], key: str) -> bool:
 def brief(
     width: int,
     digits: str,
+    general: Sequence[Key],
     own: Sequence[Key] = (),
     state: str = "running",
     *,
     is_read_only: bool,
 ) -> str:
-    """The last line: as many keys as fit, always with help and quit. `own` are the keys of the
-    page, `digits` names the keys that select a broker, such as 1-3, and `state` is that of the
-    selected process."""
-    general: tuple[Key, ...] = KEYS
+    """The last line: as many keys as fit, always with help and quit. `general` are the keys of all
+    pages and `own` those of the page, `digits` names the keys that select a broker, such as 1-3,
+    and `state` is that of the selected process."""
     if state in ("stopped", "killed", "failed"):
         general = tuple(
             key._replace(brief="start", action="start") if key.action == "restart" else key
-            for key in KEYS
+            for key in general
             if key.action not in ("kill", "pause", "stop")
         )
     general = tuple(key for key in general if not uses(own, key.keys.partition(",")[0]))

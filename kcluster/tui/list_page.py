@@ -73,6 +73,12 @@ class ListPage(Page, Generic[R]):
         found = self.found()
         return found[self._place(found)] if found else None
 
+    def on_screen(self) -> list[R]:
+        """The rows that were drawn last, beginning with the one under the cursor."""
+        found = self.found()
+        at = self._place(found)
+        return found[at : self._first + self.room] + found[self._first : at]
+
     def _place(self, found: Sequence[R]) -> int:
         if self._is_at_end:
             return len(found) - 1

@@ -30,6 +30,11 @@ WITH_LEGEND = 11
 NAME_MIN, HIGH_WATERMARK = 12, 10
 """Widths of the first two columns."""
 
+RATE, SIZE, LAG = 6, 6, 5
+"""Widths of the further columns for an external cluster."""
+WITH_SIZE = 70
+"""From this width on, a row without the sizes of its replicas has that of its leader."""
+
 
 def matrix(
     view: View, partitions: PartitionRows, width: int, height: int, *, is_active: bool
@@ -38,12 +43,19 @@ def matrix(
     assert snapshot is not None
     inner = width - 2
     rows = partitions.all()
-    brokers, first_broker, name, cell = _columns(view, rows, inner)
-    lines = [_head(view, brokers, name, cell)]
     first, room, at = _window(partitions, rows, height)
-    with_legend = height >= WITH_LEGEND
-    for place, row in enumerate(rows[first : first + room], first):
-        lines.append(_row(view, row, brokers, name, cell, is_cursor=is_active and place == at))
+    with_legend, has_segments = height >= WITH_LEGEND, snapshot.external is None
+    cursor = rows[at] if rows and is_active else None
+    if has_segments:
+        brokers, first_broker, name, cell = _columns(view, rows, inner)
+        lines = [_head(view, brokers, name, cell)]
+        for row in rows[first : first + room]:
+            lines.append(_row(view, row, brokers, name, cell, is_cursor=row is cursor))
+        part = f", brokers {first_broker + 1}-{first_broker + len(brokers)}"
+        part *= len(brokers) < len(snapshot.brokers)
+    else:
+        lines = _external_rows(view, rows[first : first + room], cursor, _longest(rows), inner)
+        part = ""
     if not rows:
         nothing = "no partition matches the filter" if partitions.filter else "no topics yet"
         lines.append(((f"  {nothing}", "dim"),))
@@ -51,17 +63,16 @@ def matrix(
         lines.append((("  bootstrap address for clients: ", "dim"), (snapshot.bootstrap, "")))
     if with_legend:
         lines += [()] * (height - 3 - len(lines))
-        lines.append(_legend(view.symbols, inner))
+        lines.append(_legend(view.symbols, inner, has_segments=has_segments))
     last = min(first + room, len(rows))
     shown = f"{first + 1}-{last} of {len(rows)}" if last - first < len(rows) else str(len(rows))
-    title = f"partitions {shown}"
-    if len(brokers) < len(snapshot.brokers):
-        title += f", brokers {first_broker + 1}-{first_broker + len(brokers)}"
+    title = f"partitions {shown}{part}"
     if partitions.filter:
         title += f"  / {clean(partitions.filter)}"
         title += f"  ({len(snapshot.partitions)} in all)"
     order = f"o order: {partitions.order}"
-    hint = f"/ filter   {order}   enter: why, segments" if width >= 100 else f"/ filter  {order}"
+    inside = "why, segments" if has_segments else "logs, changes"
+    hint = f"/ filter   {order}   enter: {inside}" if width >= 100 else f"/ filter  {order}"
     return box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
 
 
@@ -78,12 +89,22 @@ def _window(
     return max(0, min(at - room // 2, len(rows) - room)), room, at
 
 
-def row_at(partitions: PartitionRows, height: int, y: int) -> PartitionStatus | None:
-    """The partition in this line of the matrix; None when there is none."""
+def shown_rows(partitions: PartitionRows, height: int) -> list[PartitionStatus]:
+    """The partitions that a matrix of this height shows."""
     rows = partitions.all()
     first, room, _ = _window(partitions, rows, height)
-    shown = rows[first : first + room]
+    return rows[first : first + room]
+
+
+def row_at(partitions: PartitionRows, height: int, y: int) -> PartitionStatus | None:
+    """The partition in this line of the matrix; None when there is none."""
+    shown = shown_rows(partitions, height)
     return shown[y - 2] if 0 <= y - 2 < len(shown) else None
+
+
+def _longest(rows: Sequence[PartitionStatus]) -> int:
+    """The width of the longest name."""
+    return max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
 
 
 def _columns(
@@ -93,7 +114,7 @@ def _columns(
     width of a cell."""
     assert view.snapshot is not None
     ids = [broker.id for broker in view.snapshot.brokers]
-    longest = max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
+    longest = _longest(rows)
     room = inner - 2 - HIGH_WATERMARK
     # The cells get the largest form that fits beside short names. Long names get the rest.
     forms = (FULL, WITHOUT_SIZE + 2, WITHOUT_SIZE, WITHOUT_BAR)
@@ -140,24 +161,71 @@ def _row(
     view: View, partition: PartitionStatus, brokers: list[int], name: int, cell: int,
     *, is_cursor: bool,
 ) -> Line:  # fmt: skip
-    symbols = view.symbols
+    row = _name_and_end(view.symbols, partition, name, is_cursor=is_cursor)
+    replicas = {replica.broker: replica for replica in partition.replicas}
+    biggest = max((b for r in partition.replicas for _, b in r.segments), default=0)
+    for id in brokers:
+        _cell(row, replicas.get(id), biggest, cell, view.symbols)
+    return row.line()
+
+
+def _external_rows(
+    view: View, rows: Sequence[PartitionStatus], cursor: PartitionStatus | None, longest: int,
+    inner: int,
+) -> list[Line]:  # fmt: skip
+    """The head and the rows for an external cluster, which may have many more brokers than a
+    partition has replicas. So a row lists its replicas in their order, each with its broker.
+    Sizes and lags have columns if any is known and there is room. `longest` is the width that
+    the names need."""
+    assert view.snapshot is not None
+    known = view.snapshot.brokers
+    digits = max((len(str(each.id)) for each in known), default=1)
+    count = max((len(each.replicas) for each in rows), default=1)
+    room = inner - 2 - HIGH_WATERMARK - RATE
+    bare = max(digits + 4, -(-len("  REPLICAS") // max(1, count)))
+    spare = (room - max(NAME_MIN, min(longest, inner // 3))) // max(1, count) - bare
+    lag = LAG * (spare >= LAG and any(each.max_lag is not None for each in known))
+    has_sizes = any(each.size is not None for each in known)
+    size = SIZE * (has_sizes and spare >= lag + SIZE)
+    total = SIZE * (has_sizes and not size and inner >= WITH_SIZE)
+    cell = bare + lag + size
+    name = max(NAME_MIN, min(room - total - count * cell - 1, longest + 2))
+    head = Row().add(left("  PARTITION", name + 2)).add(right("HIGH-WM ", HIGH_WATERMARK))
+    head.add(right("REC/S", RATE)).add(right("SIZE", total))
+    if lag or size:
+        head.add((left("  on", bare) + right("size", size) + right("lag", lag)) * count)
+    else:
+        head.add("  REPLICAS")
+    lines = [head.line(base="dim")]
+    for partition in rows:
+        row = _name_and_end(view.symbols, partition, name, is_cursor=partition is cursor)
+        row.add(right(figures.records_rate(view.records_per_s(partition)), RATE))
+        row.add(right(figures.size(partition.leader_replica.size), total))
+        for replica in partition.replicas:
+            letter, style = ROLES[replica.role]
+            row.add(left(f"  {letter} {replica.broker}", bare), style)
+            row.add(right(figures.size(replica.size), size))
+            row.add(right(figures.count(replica.lag), lag), _lag_style(replica))
+        lines.append(row.line())
+    return lines
+
+
+def _name_and_end(
+    symbols: Symbols, partition: PartitionStatus, name: int, *, is_cursor: bool
+) -> Row:
+    """The first two columns of a row."""
     row = Row().add(f"{symbols.cursor} " if is_cursor else "  ", "focus")
     text = cut_partition(partition.topic, partition.partition, name, symbols.more)
     style = "bad" if partition.is_offline else "warn" if partition.is_under_replicated else ""
     row.add(left(text, name), "cursor" if is_cursor else style)
-    replicas = {replica.broker: replica for replica in partition.replicas}
-    leader = replicas.get(partition.leader)
-    row.add(right(_high_watermark(leader, partition), HIGH_WATERMARK - 1) + " ")
-    biggest = max((b for r in partition.replicas for _, b in r.segments), default=0)
-    for id in brokers:
-        _cell(row, replicas.get(id), biggest, cell, symbols)
-    return row.line()
+    return row.add(right(_high_watermark(partition), HIGH_WATERMARK - 1) + " ")
 
 
-def _high_watermark(leader: ReplicaStatus | None, partition: PartitionStatus) -> str:
+def _high_watermark(partition: PartitionStatus) -> str:
+    leader = partition.leader_replica
     if partition.is_offline:
         return "no leader"
-    if leader is None or leader.high_watermark is None:
+    if leader.high_watermark is None:
         return figures.NONE
     text = f"{leader.high_watermark:,}"
     return text if len(text) < HIGH_WATERMARK else figures.count(leader.high_watermark)
@@ -215,16 +283,20 @@ def segments(replica: ReplicaStatus, biggest: int, width: int, symbols: Symbols)
     )  # fmt: skip
 
 
-def _legend(symbols: Symbols, width: int) -> Line:
+def _legend(symbols: Symbols, width: int, *, has_segments: bool) -> Line:
     """Explains the symbols, as far as there is room."""
     row = Row().add(" ")
-    for symbol, style, text in (
+    entries = [
         ("L", "leader", "leader"), ("F", "", "in sync"), ("f", "warn", "out of ISR"),
         ("x", "bad", "broker down"), ("!", "bad", "log failed"),
-        (symbols.blocks[-1], "bar", "segment"),
-        (symbols.active[4], "active", "active segment"),
-        (symbols.none, "dim", "deleted by retention"),
-    ):  # fmt: skip
+    ]  # fmt: skip
+    if has_segments:
+        entries += [
+            (symbols.blocks[-1], "bar", "segment"),
+            (symbols.active[4], "active", "active segment"),
+            (symbols.none, "dim", "deleted by retention"),
+        ]
+    for symbol, style, text in entries:
         if row.width + 1 + len(text) <= width:
             row.add(symbol, style).add(f" {text}  ", "dim")
     return row.line()

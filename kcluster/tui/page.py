@@ -115,6 +115,11 @@ class Page:
     def update(self) -> None:
         """There is a new snapshot in the view, or there are new events."""
 
+    def watched(self) -> Sequence[tuple[str, int]]:
+        """The partitions whose offsets the page shows, the most important first. An external
+        cluster is asked for them more often. Without any, those of the page below count."""
+        return ()
+
     def fetch(self) -> Any:
         """Fetch data in the thread of this page, which may wait for servers."""
 

@@ -6,7 +6,12 @@ from collections.abc import Iterable, Sequence
 
 from kcluster.model import COORDINATOR
 from kcluster.observe.held_back_texts import by_transaction
-from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    ExternalStatus,
+)
 from kcluster.tui import figures
 from kcluster.tui.history import Traffic
 from kcluster.tui.lines import Line, Row, Span, clean, cut, width_of
@@ -24,10 +29,14 @@ HEALTH = {
 PART_MIN = 12
 """The shortest beginning of a problem that is worth showing."""
 
+RARE_MS = 5_000
+"""The screen says so when offsets of an external cluster can be older than this."""
+
 
 def health(view: View, width: int) -> Line:
     snapshot = view.snapshot
-    row = Row().add(f" {clean(view.name)}  ", "title")
+    name = cut(clean(view.name), width // 4) if view.is_external else clean(view.name)
+    row = Row().add(f" {name}  ", "title")
     if snapshot is None:
         return row.add(view.problem or "connecting to the cluster…", "warn").line(width)
     word, style = HEALTH[snapshot.health]
@@ -43,10 +52,11 @@ def health(view: View, width: int) -> Line:
     is_wide = width >= 110
     row.add(f"{symbol} {word}", style)
     row.add(f"  {'brokers ' if is_wide else ''}{running}/{len(snapshot.brokers)}")
-    row.add("  " if is_wide else " up  ")
-    state_symbol, state, state_style = state_of(snapshot.coordinator, snapshot.at_ms, symbols)
-    row.add("coordinator " if is_wide else "coord ")
-    row.add(f"{state_symbol} {state}" if is_wide or state != "up" else state_symbol, state_style)
+    row.add("" if is_wide else " up")
+    if snapshot.external is None:
+        mark, state, state_style = state_of(snapshot.coordinator, snapshot.at_ms, symbols)
+        row.add("  coordinator " if is_wide else "  coord ")
+        row.add(f"{mark} {state}" if is_wide or state != "up" else mark, state_style)
     row.add(f"  URP {under}", "warn" if under else "")
     if is_wide or offline:
         row.add(f"  offline {offline}", "bad" if offline else "")
@@ -54,19 +64,34 @@ def health(view: View, width: int) -> Line:
         row.add("  ").add(" FROZEN, space continues ", "reverse")
     elif view.is_read_only:
         row.add("  ").add("read-only", "dim")
-    end = Row()
-    total_in = _total(view.traffic[b.id].rate_in for b in snapshot.brokers)
-    total_out = _total(view.traffic[b.id].rate_out for b in snapshot.brokers)
-    if is_wide:
-        end.add(f"in {figures.rate(total_in)}  out {figures.rate(total_out)}  up ")
+    if snapshot.external is None:
+        end = _bytes_and_uptime(view, snapshot, is_wide=is_wide)
     else:
-        end.add(f"in {figures.short_rate(total_in)} out {figures.short_rate(total_out)}/s  ")
-    end.add(f"{figures.uptime(snapshot.up_ms)} ")
+        end = _records_and_looks(view, snapshot.external, width - row.width - 2)
     if snapshot.faults:
         row.add(f"  {_faults(snapshot.faults, width - row.width - end.width - 4)}", "warn")
     if row.width + 2 + end.width <= width:
         row.gap(width - end.width).extend(end.line())
     return row.line(width)
+
+
+def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
+    total_in = _total(view.traffic[b.id].rate_in for b in snapshot.brokers)
+    total_out = _total(view.traffic[b.id].rate_out for b in snapshot.brokers)
+    if is_wide:
+        text = f"in {figures.rate(total_in)}  out {figures.rate(total_out)}  up "
+    else:
+        text = f"in {figures.short_rate(total_in)} out {figures.short_rate(total_out)}/s  "
+    return Row().add(f"{text}{figures.uptime(snapshot.up_ms)} ")
+
+
+def _records_and_looks(view: View, external: ExternalStatus, width: int) -> Row:
+    """How often an external cluster is asked, after its rate if there is room for both."""
+    every = f"every {round(external.every_ms / 1000, 1):g}s "
+    total = _total(each.records_per_s for each in view.traffic.values())
+    rate = "" if total is None else f"in {figures.records_rate(total)} rec/s  "
+    texts = (f"{rate}looks {every}", f"looks {every}")
+    return Row().add(next((text for text in texts if len(text) <= width), every))
 
 
 def _total(rates: Iterable[float | None]) -> float | None:
@@ -84,26 +109,24 @@ def _faults(faults: Sequence[ActiveFault], width: int) -> str:
 
 def coordinator(view: View, width: int) -> Line:
     """One line about the coordinator, followed by active faults, the problems of the cluster, and
-    transactions that hold consumers back. The coordinator's figures give way to them."""
+    transactions that hold consumers back. The coordinator's figures give way to them. For an
+    external cluster, the line begins with its controller and its id."""
     snapshot = view.snapshot
     if snapshot is None:
         return Row().line(width)
     if view.problem:
         when = figures.clock(snapshot.at_ms, with_ms=False)
         return Row().add(f" no updates: this is the state at {when}").line(width)
-    own = snapshot.coordinator
-    symbol, state, style = state_of(own, snapshot.at_ms, view.symbols)
-    is_selected = view.selected == COORDINATOR
-    row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
-    row.add(f"{view.coordinator_key} coordinator ", "title" if is_selected else "").add(
-        f"{symbol} {state}", style
-    )
+    if snapshot.external is None:
+        row, details = _coordinator(view, snapshot)
+    else:
+        controller = snapshot.external.controller
+        row = Row().add(" cluster" if controller is None else f" controller {controller}")
+        details = [f"id {clean(snapshot.cluster_id)}"] if snapshot.cluster_id else []
+        if (others_ms := snapshot.external.offsets_every_ms) > RARE_MS:
+            details.insert(0, f"offsets of rows that are not shown: every {others_ms // 1000}s")
     faults = [f"fault {fault.number}: {fault.text}" for fault in snapshot.faults]
     problems = [*faults, *snapshot.problems, *_waits(snapshot)]
-    details = [f"metadata offset {own.metadata_offset if own.metadata_offset is not None else '?'}"]
-    if own.pid:
-        cpu = percent(view.traffic.get(COORDINATOR))
-        details[:0] = [f"pid {own.pid}", f"cpu {cpu}", f"rss {figures.size(own.rss)}"]
     needed = 3 + width_of("; ".join(problems)) if problems else 0
     for detail in details:
         if row.width + 2 + len(detail) + needed > width:
@@ -112,6 +135,39 @@ def coordinator(view: View, width: int) -> Line:
     if problems:
         row.add(f"   {_joined(problems, width - row.width - 3)}", "warn")
     return row.line(width)
+
+
+def _coordinator(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]:
+    """The state of the coordinator, and its figures."""
+    own = snapshot.coordinator
+    symbol, state, style = state_of(own, snapshot.at_ms, view.symbols)
+    is_selected = view.selected == COORDINATOR
+    row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
+    row.add(f"{view.coordinator_key} coordinator ", "title" if is_selected else "")
+    details = [f"metadata offset {own.metadata_offset if own.metadata_offset is not None else '?'}"]
+    if own.pid:
+        cpu = percent(view.traffic.get(COORDINATOR))
+        details[:0] = [f"pid {own.pid}", f"cpu {cpu}", f"rss {figures.size(own.rss)}"]
+    return row.add(f"{symbol} {state}", style), details
+
+
+def unknown_texts(view: View) -> list[str]:
+    """The parts that an external cluster has not told, with one text for each reason."""
+    external = view.snapshot.external if view.snapshot is not None else None
+    parts: dict[str, list[str]] = {}
+    for part, reason in external.unknown.items() if external is not None else ():
+        parts.setdefault(reason, []).append(part)
+    return [clean(f"{', '.join(names)}: {reason}") for reason, names in parts.items()]
+
+
+def unknown(view: View, width: int, height: int) -> list[Line]:
+    """`unknown_texts` in `height` lines. The help page has those that do not fit."""
+    texts, lines = unknown_texts(view), []
+    for place in range(height):
+        row = Row().add(" " * 11 if place else " not known ", "warn")
+        own = texts[place:] if place == height - 1 else [texts[place]]
+        lines.append(row.add(_joined(own, width - row.width), "dim").line(width))
+    return lines
 
 
 def _waits(snapshot: ClusterSnapshot) -> list[str]:
@@ -156,6 +212,8 @@ def state_of(
             return symbols.pauses, f"PAUSED {since}", "warn"
         case "stopped":
             return symbols.starts, f"stopped {since} ago", "dim"
+        case "gone":
+            return symbols.ended, "GONE", "bad"
         case "killed" | "failed":
             return symbols.ended, f"{status.state.upper()} {since} ago", "bad"
     return symbols.warns, status.state, "warn"

@@ -30,6 +30,9 @@ LABEL: Final = 20
 NUMBER, SHORT_NUMBER = 12, 7
 """The widths of the two columns behind the bars."""
 
+LONG_ID: Final = 100
+"""From this id on, the word "broker" would leave no room for the role."""
+
 BAR_MIN: Final = 10
 
 DELETED_SHARE: Final = 4
@@ -121,12 +124,13 @@ def partition_picture(
     *,
     states: Mapping[int, str] | None = None,
     newest: int = 0,
+    has_segments: bool = True,
 ) -> list[Line]:
     """At most `height` lines of up to `width` cells. `states` has the states of the brokers. The
     second picture shows at least `newest` records, so that its scale can stay the same while lags
-    change."""
+    change. `has_segments` says whether the source of the snapshot knows segments."""
     drawing = _Drawing(partition, width, symbols, history, states or {}, newest)
-    upper, lower = drawing.whole_log(), drawing.newest_records()
+    upper, lower = drawing.whole_log(has_segments=has_segments), drawing.newest_records()
     lower += drawing.legend(width)
     if len(upper) + len(lower) > height:
         return lower[:height]
@@ -198,12 +202,20 @@ class _Drawing:
 
     # --- the two pictures -----------------------------------------------------------------
 
-    def whole_log(self) -> list[Line]:
+    def whole_log(self, *, has_segments: bool) -> list[Line]:
         axis = self._whole
-        lines = [self._ruler("WHOLE LOG", axis, ("SEGMENTS", "SIZE"))]
+        has_sizes = has_segments or any(each.size is not None for each in self._replicas)
+        head = "SEGMENTS" if has_segments else "RECORDS", "SIZE" if has_sizes else ""
+        lines = [self._ruler("WHOLE LOG", axis, head)]
         for replica in self._replicas:
-            count = f"{len(replica.segments):,}" if replica.log_end is not None else figures.NONE
-            lines.append(self._replica(replica, axis, (count, figures.size(replica.size))))
+            if replica.log_end is None:
+                count = figures.NONE
+            elif has_segments:
+                count = f"{len(replica.segments):,}"
+            else:
+                count = figures.count(max(0, replica.log_end - self._start))
+            size = figures.size(replica.size) if has_sizes else ""
+            lines.append(self._replica(replica, axis, (count, size)))
             removed = self._history.cuts.get(replica.broker)
             if removed is not None and removed.first < self._newest.first:
                 lines += self._cut(removed, axis)
@@ -313,7 +325,8 @@ class _Drawing:
         role, style = ROLES[replica.role]
         if replica.role == "down" and self._states.get(replica.broker, "running") != "running":
             role = self._states[replica.broker]
-        name = f"broker {replica.broker} "
+        is_long = any(each.broker >= LONG_ID for each in self._replicas)
+        name = f"{'B' if is_long else 'broker '}{replica.broker} "
         row = Row().add(" ").add(name, "title").add(left(role, LABEL - len(name)), style)
         return self._end_of_row(row.extend(self._bar(replica, axis)), numbers)
 
@@ -373,7 +386,7 @@ class _Drawing:
         different = self._different(replica)
         same = replica.log_end if different is None else min(different, replica.log_end)
         compacted = self._history.compacted.get(replica.broker)
-        yield Kind.DELETED, replica.log_start or 0
+        yield Kind.DELETED, self._start if replica.log_start is None else replica.log_start
         if compacted is not None:
             yield Kind.COMPACTED, min(same, self._stable, compacted.end)
         yield Kind.RECORDS, min(same, self._stable)

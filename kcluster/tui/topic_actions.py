@@ -17,18 +17,19 @@ from kcluster.client.producer import Producer
 from kcluster.client.trimming import REASONS, first_kept
 from kcluster.client_core.operations import delete_records
 from kcluster.client_core.places import Place
-from kcluster.config.topics import check_topic_config
+from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError
 from kcluster.model import TopicPartition, counted
 from kcluster.quantities import whole
 from kcluster.supervisor_client.cleanup import clean_up
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
 from kcluster.tui.actions import TIMEOUT_MS, Action
 from kcluster.tui.client_actions import client_action, command_line
 from kcluster.tui.dialog import Field, Form, confirm
 from kcluster.tui.page import Host
-from kcluster.tui.topic_figures import TopicFigures, leader_of
+from kcluster.tui.topic_figures import RETENTION, TopicFigures, leader_of
 from kcluster.wire.records import Header
 
 WRITE_MS: Final = 15_000
@@ -37,15 +38,17 @@ LONG_VALUE: Final = 200
 """The command line for a longer value reads it from a file."""
 
 
-def _settings(text: str) -> dict[str, str]:
+def _settings(host: Host, text: str) -> dict[str, str]:
     """Read `retention.ms=60000 cleanup.policy=compact`. ValueError, for the user, if a setting is
-    unknown or has a wrong value."""
+    unknown or has a wrong value. An external cluster may have further settings, which it checks
+    itself."""
     found = {}
     for word in shlex.split(re.sub(r"\s*=\s*", "=", text)):
         name, equals, value = word.strip(",").partition("=")
         if not name or not equals:
             raise ValueError(f"{word!r} is not SETTING=VALUE, such as retention.ms=60000")
-        found[name] = check_topic_config(name, value)
+        is_foreign = host.view.is_external and name not in TOPIC_SETTINGS
+        found[name] = value if is_foreign else check_topic_config(name, value)
     return found
 
 
@@ -69,7 +72,7 @@ def create(host: Host, created: Callable[[str], object]) -> None:
         count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
         if min(count, copies) < -1 or 0 in (count, copies):
             raise ValueError("a topic needs at least one partition and one replica")
-        own = _settings(settings)
+        own = _settings(host, settings)
         arguments = [name, *_with("-p", [partitions] * bool(partitions))]
         arguments += _with("-r", [replicas] * bool(replicas))
         arguments += _with("-X", [f"{key}={value}" for key, value in own.items()])
@@ -96,7 +99,7 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
         wanted = whole(texts[0])
         if wanted < count:
             raise ValueError(f"{topic.name} has {count} partitions, and can only get more")
-        new = _settings(texts[1])
+        new = _settings(host, texts[1])
         changed = {key: value for key, value in new.items() if topic.settings.get(key) != value}
         removed = [key for key in topic.settings if key not in new]
         if wanted == count and not changed and not removed:
@@ -115,7 +118,9 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
             host.view, "topic alter", arguments, f"changing {topic.name}",
             f"{topic.name} was changed", act,
         )  # fmt: skip
-        if topic.records and _deletes_more({**defaults, **topic.settings}, {**defaults, **new}):
+        if topic.records != 0 and _deletes_more(
+            {**defaults, **topic.settings}, {**defaults, **new}
+        ):
             host.ask(confirm(
                 f"change {topic.name}?", ["old records may be deleted with these settings"],
                 "yes, change it", lambda: host.do(action),
@@ -131,7 +136,10 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
 
 
 def _deletes_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
-    """Whether records may be deleted that the settings before would have kept."""
+    """Whether records may be deleted that the settings before would have kept. This is
+    assumed when the retention changes and the brokers' settings are not known."""
+    if any(name not in before or name not in after for name in RETENTION):
+        return any(before.get(name) != after.get(name) for name in RETENTION)
     for name in ("retention.ms", "retention.bytes"):
         old, new = int(before[name]), int(after[name])
         if new >= 0 and (old < 0 or new < old):
@@ -146,7 +154,8 @@ def delete(host: Host, topic: TopicFigures) -> None:
         f"{topic.name} was deleted", lambda admin: admin.delete_topics(topic.name),
     )  # fmt: skip
     partitions = counted(len(topic.partitions), "partition")
-    facts = [f"its {counted(topic.records, 'record')} in {partitions} cannot be restored"]
+    records = "records" if topic.records is None else counted(topic.records, "record")
+    facts = [f"its {records} in {partitions} cannot be restored"]
     if topic.is_internal:
         facts.append("the brokers keep the state of groups or transactions in it")
     host.ask(confirm(
@@ -158,8 +167,8 @@ def delete(host: Host, topic: TopicFigures) -> None:
 def clean_up_now(host: Host, topic: TopicFigures) -> None:
     """Have the brokers delete and compact what is due, which they otherwise do within minutes."""
 
-    def act(control: ControlClient) -> str:
-        with BusClient() as servers:
+    def act() -> str:
+        with connect(host.view.name) as control, BusClient() as servers:
             found = clean_up(control, servers, [topic.name], TIMEOUT_MS).partitions
         if not found:
             return f"{topic.name} was deleted"
@@ -280,7 +289,11 @@ def _write(
     partition: int | None,
 ) -> None:
     def act(_: Admin) -> str:
-        with Producer(cluster=host.view.name, delivery_ms=WRITE_MS, creates_topics=False) as own:
+        to = host.view.target
+        with Producer(
+            to.where, cluster=to.cluster, security=to.security, delivery_ms=WRITE_MS,
+            creates_topics=False,
+        ) as own:  # fmt: skip
             delivery = own.wait(own.send(topic, value, key, headers, partition=partition))
             if delivery.error is not None:
                 raise delivery.error

@@ -8,16 +8,19 @@ from dataclasses import dataclass, field
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 
+RETENTION = ("retention.ms", "retention.bytes", "cleanup.policy")
+"""The settings that say how long a topic keeps its records."""
+
 
 @dataclass(slots=True)
 class TopicFigures:
     name: str
     partitions: list[PartitionStatus] = field(default_factory=list)
     """Sorted by number."""
-    records: int = 0
+    records: int | None = None
     """The number of offsets from the log starts to the high watermarks. Compaction and transactions
-    leave offsets without a record."""
-    size: int = 0
+    leave offsets without a record. None if no log is known, like `size`."""
+    size: int | None = None
     """Bytes of the leaders' logs."""
     records_per_s: float | None = None
     """None until there are two snapshots."""
@@ -45,8 +48,12 @@ def leader_of(partition: PartitionStatus) -> ReplicaStatus | None:
 
 
 def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) -> list[TopicFigures]:
-    """All topics, sorted by name. Rates are averages since the oldest snapshot of `past`."""
+    """All topics, sorted by name. Rates are averages since the oldest snapshot of `past`. The
+    offsets of an external cluster have different ages, so its source measures the rates."""
     before = next((each for each in past if each.at_ms < snapshot.at_ms), None)
+    measured = {}
+    if snapshot.external is not None:
+        before, measured = None, snapshot.external.records_per_s
     passed_s = (snapshot.at_ms - before.at_ms) / 1000 if before is not None else 0.0
     then = {(p.topic, p.partition): p for p in before.partitions} if before is not None else {}
     found: dict[str, TopicFigures] = {}
@@ -57,12 +64,16 @@ def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) ->
             topic = found[name] = TopicFigures(name, settings=snapshot.topic_settings.get(name, {}))
             if passed_s:
                 topic.records_per_s = topic.bytes_per_s = 0.0
+            elif rates := measured.get(name):
+                topic.records_per_s = sum(rates.values())
         topic.partitions.append(partition)
         now = leader_of(partition)
         if now is None:
             continue
-        topic.records += max(0, (now.high_watermark or 0) - (now.log_start or 0))
-        topic.size += now.size or 0
+        held = max(0, (now.high_watermark or 0) - (now.log_start or 0))
+        topic.records = (topic.records or 0) + held
+        if now.size is not None:
+            topic.size = (topic.size or 0) + now.size
         if topic.records_per_s is None or topic.bytes_per_s is None:
             continue
         old = then.get((partition.topic, partition.partition))

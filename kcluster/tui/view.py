@@ -8,20 +8,22 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from kcluster.model import COORDINATOR, process_meant
+from kcluster.model import COORDINATOR, address_text, process_meant
 from kcluster.observe.outages import Outages
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
     CoordinatorStatus,
+    PartitionStatus,
 )
 from kcluster.observe.watch import Update
 from kcluster.tui.colours import EITHER, Palette
 from kcluster.tui.history import Traffic
+from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, clean
 from kcluster.tui.load_figures import LoadState, OtherLoads
 from kcluster.tui.symbols import UNICODE, Symbols
@@ -40,10 +42,16 @@ PAST_MAX = 6
 NOTE_MS = 6_000
 """How long a note replaces the list of keys in the last line."""
 
+BOOTSTRAP_MORE = 3
+"""The number of brokers of an external cluster that clients try besides the bootstrap address."""
+
 LEVELS = ("main", "all", "chaos", "election", "isr", "segment", "group")
 """Which events are shown: the main ones, all, or one type. `main` leaves out which partitions
 clients read, the details of rebalances, and what each replica does after an election or a change of
 an ISR."""
+
+EXTERNAL_LEVELS = ("main", "broker", "election", "isr", "topic", "group")
+"""The same for an external cluster, all of whose events are main ones."""
 
 NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
@@ -116,11 +124,33 @@ class View:
         return self.external is not None
 
     @property
+    def kind(self) -> str:
+        """The kind of the cluster, as in `Key.only`."""
+        return "external" if self.is_external else "local"
+
+    def offered(self, keys: Iterable[Key]) -> list[Key]:
+        """Those of the keys that are for this kind of cluster."""
+        return [key for key in keys if key.only in (None, self.kind)]
+
+    @property
     def target(self) -> Target:
-        """What the clients of the screen connect to."""
+        """What the clients of the screen connect to. The broker at the bootstrap address of an
+        external cluster may be down, so some that answer are added."""
         from kcluster.client.connect import Target  # noqa: PLC0415 - the start needs no client
 
-        return self.external or Target(cluster=self.name)
+        to, snapshot = self.external, self.snapshot
+        if to is None:
+            return Target(cluster=self.name)
+        if snapshot is None or snapshot.external is None:
+            return to
+        others = [address_text(b.host, b.port) for b in snapshot.brokers if self.answers(b)]
+        addresses = dict.fromkeys([*others[:BOOTSTRAP_MORE], *str(to.where).split(",")])
+        return replace(to, where=",".join(addresses))
+
+    def answers(self, broker: BrokerStatus) -> bool:
+        """Whether the broker runs, and the screen can reach it."""
+        external = self.snapshot.external if self.snapshot is not None else None
+        return broker.state == "running" and (external is None or broker.id not in external.silent)
 
     def admin(self, timeout_ms: int | None = None) -> Admin:
         """Connect to the cluster. The caller closes the client."""
@@ -128,7 +158,14 @@ class View:
         from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
 
         to, timeout_ms = self.target, timeout_ms or OPERATION_MS
-        return Admin(to.where, cluster=to.cluster, security=to.security, timeout_ms=timeout_ms)
+        admin = Admin(to.where, cluster=to.cluster, security=to.security, timeout_ms=timeout_ms)
+        if self.is_external:
+            try:
+                admin.cluster()  # Pages name brokers by id, so the client needs their addresses.
+            except BaseException:
+                admin.close()
+                raise
+        return admin
 
     # --- updates --------------------------------------------------------------------------
 
@@ -177,15 +214,40 @@ class View:
             self.past.append(snapshot)
         events = list(events)
         self.recent_events.extend(events)
-        self.outages.update(snapshot, events)
         if self.note and snapshot.at_ms - self.note_ms > NOTE_MS:
             self.note = ""
+        if snapshot.external is None:
+            self.outages.update(snapshot, events)
+            self._sample_processes(snapshot)
+        else:
+            self._sample_records(snapshot)
+        if self.selected not in self._ids():
+            self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
+
+    def _sample_processes(self, snapshot: ClusterSnapshot) -> None:
         statuses: dict[int, BrokerStatus | CoordinatorStatus] = {COORDINATOR: snapshot.coordinator}
         statuses.update({broker.id: broker for broker in snapshot.brokers})
         for id, status in statuses.items():
             self.traffic.setdefault(id, Traffic()).update(status, snapshot.at_ms)
-        if self.broker is None and self.selected != COORDINATOR:
-            self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
+
+    def _sample_records(self, snapshot: ClusterSnapshot) -> None:
+        """Add up the rates of the partitions that each broker leads."""
+        rates: dict[int, float] = {}
+        for partition in snapshot.partitions:
+            if (rate := self.records_per_s(partition)) is not None:
+                rates[partition.leader] = rates.get(partition.leader, 0.0) + rate
+        self.traffic = {b.id: self.traffic.get(b.id) or Traffic() for b in snapshot.brokers}
+        for broker in snapshot.brokers:
+            answers = self.answers(broker)
+            rate = rates.get(broker.id) if broker.leads and answers else 0.0
+            self.traffic[broker.id].add_records(rate, snapshot.at_ms, is_running=answers)
+
+    def records_per_s(self, partition: PartitionStatus) -> float | None:
+        """The rate that the source of an external cluster has measured, or None."""
+        external = self.snapshot.external if self.snapshot is not None else None
+        if external is None or partition.leader in external.silent:
+            return None
+        return external.records_per_s.get(partition.topic, {}).get(partition.partition)
 
     @property
     def shown_load(self) -> LoadState:
@@ -227,18 +289,22 @@ class View:
         ids = [id for id in ids if id < 10]
         return f"{ids[0]}-{ids[-1]}" if len(ids) > 1 else "".join(map(str, ids))
 
+    def _ids(self) -> list[int]:
+        """What can be selected."""
+        if self.snapshot is None:
+            return []
+        ids = [broker.id for broker in self.snapshot.brokers]
+        return [COORDINATOR, *ids] if self.snapshot.external is None else ids
+
     def select_next(self, by: int) -> None:
-        if self.snapshot is not None:
-            ids = [COORDINATOR, *(broker.id for broker in self.snapshot.brokers)]
+        if ids := self._ids():
             self.selected = ids[(ids.index(self.selected) + by) % len(ids)]
 
     def select(self, id: int) -> bool:
         """False when there is no such broker."""
-        if self.snapshot is None:
-            return False
-        ids = [broker.id for broker in self.snapshot.brokers]
+        ids = self._ids()
         id = process_meant(id, ids)
-        if id not in (COORDINATOR, *ids):
+        if id not in ids:
             return False
         self.selected = id
         return True
@@ -254,7 +320,7 @@ class View:
         return [event for event in self.recent_events if event.type == self.level or event.seq < -1]
 
     def next_level(self) -> None:
-        self.level = _after(LEVELS, self.level)
+        self.level = _after(EXTERNAL_LEVELS if self.is_external else LEVELS, self.level)
 
     def show_note(self, text: str, style: str = "") -> None:
         self.note, self.note_style = clean(text), style

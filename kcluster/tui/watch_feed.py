@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.command_hints import typed
@@ -13,9 +13,11 @@ from kcluster.observe.watch import Update, watch
 from kcluster.processes.journal import last_events
 from kcluster.supervisor_client.control import ControlTimeout
 from kcluster.supervisor_client.find import locate, running_cluster
+from kcluster.wire.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
+    from kcluster.external.watch import ExternalWatch
 
 AGAIN_S = 1.0
 """How often a lost connection is tried again."""
@@ -28,12 +30,20 @@ class WatchFeed(threading.Thread):
     start before the application."""
 
     def __init__(self, name: str, interval_ms: int = 250, external: Target | None = None) -> None:
-        """Raises UsageError when the cluster does not run."""
+        """Raises UsageError when the cluster cannot be reached. With `external`, the feed follows
+        that cluster at a pace that depends on its size, and `name` is only its title."""
         super().__init__(name="watch", daemon=True)
         self.external = external
-        running_cluster(name)
-        self.before = last_events(locate(name) / "logs", EVENTS_BEFORE)
+        self.before: list[ClusterEvent] = []
         """The last events of the journal. The first update goes on after them."""
+        self._watch: ExternalWatch | None = None
+        if external is not None:
+            from kcluster.external import watch as kafka  # noqa: PLC0415 - it imports the client
+
+            self._watch = kafka.ExternalWatch(external, name)
+        else:
+            running_cluster(name)
+            self.before = last_events(locate(name) / "logs", EVENTS_BEFORE)
         self.found: queue.SimpleQueue[Update | str] = queue.SimpleQueue()
         """Updates, and texts that say why there are none."""
         self.on_found: Callable[[], object] = lambda: None
@@ -46,7 +56,28 @@ class WatchFeed(threading.Thread):
     def stop(self) -> None:
         self._stops.set()
 
+    def show(self, partitions: Sequence[tuple[str, int]]) -> None:
+        """Name the partitions on the screen. An external cluster is asked for them more often."""
+        if self._watch is not None:
+            self._watch.show(partitions)
+
     def run(self) -> None:
+        if self._watch is None:
+            self._follow_local()
+        else:
+            self._follow_external(self._watch)
+
+    def _follow_external(self, watched: ExternalWatch) -> None:
+        """One watch lasts through all failures, so that it reports what has changed meanwhile."""
+        with watched:
+            while not self._stops.is_set():
+                try:
+                    self._tell(watched.look())
+                except UsageError as problem:
+                    self._tell(f"{problem.what}: {problem.why}")
+                    self._stops.wait(AGAIN_S)
+
+    def _follow_local(self) -> None:
         while not self._stops.is_set():
             try:
                 with watch(

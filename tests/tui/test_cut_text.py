@@ -77,7 +77,8 @@ def test_the_list_of_topics_has_room_for_long_names_and_retentions() -> None:
 def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
     top = Top(View("dev"))
     words = words_of(Help(top, top.page, BAR), width)
-    for text in [*(key.text for key in keys.KEYS), *(text for _, text in TERMS)]:
+    terms = [text for _, text, only in TERMS if only != "external"]
+    for text in [*(key.text for key in top.view.offered(keys.KEYS)), *terms]:
         assert text in words
 
 

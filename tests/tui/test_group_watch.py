@@ -12,6 +12,7 @@ from kcluster.client_core.results import GroupListing
 from kcluster.tui import group_watch
 from kcluster.tui.group_course import Course
 from kcluster.tui.group_watch import Found, GroupFeed
+from kcluster.tui.view import View
 from tests.tui import group_examples
 
 
@@ -36,8 +37,6 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
     listed = [GroupListing(f"group-{n}", "Stable", "consumer", "classic", 1) for n in range(50)]
 
     class Admin:
-        def __init__(self, **_: object) -> None: ...
-
         def groups(self) -> list[GroupListing]:
             return listed
 
@@ -45,13 +44,13 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
             clock.used_s += clock.cost_s * len(asked)
             return asked
 
-    monkeypatch.setattr(group_watch, "Admin", Admin)
+    monkeypatch.setattr(View, "admin", lambda *_: Admin())
     monkeypatch.setattr(group_watch, "time", clock)
     monkeypatch.setattr(
         group_operations, "committed_by_listed", lambda some: dict.fromkeys(some, 0)
     )
     monkeypatch.setattr(group_operations, "describe_listed", list)
-    feed, whole, some, listings = GroupFeed("dev"), 0, 0, 0
+    feed, whole, some, listings = GroupFeed(View("dev")), 0, 0, 0
     while clock.now_s < seconds:
         found = feed.fetch([each.group for each in listed[:10]])
         whole += len(found.committed) == 50

@@ -247,15 +247,16 @@ def test_a_broker_that_does_not_exist_cannot_be_selected() -> None:
 # --- keys ---------------------------------------------------------------------------------
 
 
-def test_no_key_is_bound_twice() -> None:
-    keys = [key for entry in KEYS for key in entry.keys.split(",")]
+@pytest.mark.parametrize("kind", ["local", "external"])
+def test_no_key_is_bound_twice(kind: str) -> None:
+    keys = [key for entry in KEYS if entry.only in (None, kind) for key in entry.keys.split(",")]
     assert len(keys) == len(set(keys))
 
 
 @pytest.mark.parametrize("width", [60, 80, 100, 120, 200])
 def test_the_last_line_always_has_help_and_quit(width: int) -> None:
     for is_read_only in (False, True):
-        line = brief(width, "1-3", is_read_only=is_read_only)
+        line = brief(width, "1-3", View("dev").offered(KEYS), is_read_only=is_read_only)
         assert len(line) <= width
         assert line.endswith("? help  q quit")
         assert ("k kill" in line) != is_read_only

@@ -25,10 +25,12 @@ TALL_FROM, TALL = 30, 5
 
 GROUP_KEYS = (
     Key("m", "reset", "m", "move offsets", "move the committed offsets of the group", True),
-    Key("a", "add", "a", "add member", "start a member that reads in the background", True),
-    Key("x", "end", "x", "stop member", "stop or kill a member that this screen has started", True),
+    Key("a", "add", "a", "add member", "start a member that reads in the background", True,
+        "local"),
+    Key("x", "end", "x", "stop member", "stop or kill a member that this screen has started", True,
+        "local"),
     Key("d", "delete", "d", "delete", "delete the group", True),
-)
+)  # fmt: skip
 """The keys of both pages about groups."""
 
 WHY = Key("w", "why", "w", "rebalances", "show why the group has rebalanced, each time")
@@ -98,7 +100,7 @@ class OneGroup(ListPage[GroupRow]):
         self._watch = watch
         self._members = members
         self._name = group
-        self._feed = GroupFeed(self.view.name)
+        self._feed = GroupFeed(self.view)
         self._rebalances = RebalanceRows(self.view, group)
         self._is_by_lag = False
         self._summary = 0

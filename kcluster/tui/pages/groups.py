@@ -45,7 +45,7 @@ class Groups(ListPage[WatchedGroup]):
         self.watch = GroupWatch()
         self.members = StartedMembers()
         host.at_end(self.members.end)
-        self._feed = GroupFeed(self.view.name)
+        self._feed = GroupFeed(self.view)
         self._on_screen: frozenset[str] = frozenset()
         """The names of the groups on the screen, for the thread that asks for them."""
         self._longest = 0
@@ -63,6 +63,9 @@ class Groups(ListPage[WatchedGroup]):
     def fetched(self, found: Found) -> None:
         if not self.view.is_frozen:
             self.watch.take(found, self.view.snapshot)
+
+    def watched(self) -> list[tuple[str, int]]:
+        return [tp for group in self.on_screen() for tp in group.partitions]
 
     def end_fetch(self) -> None:
         self._feed.close()
@@ -88,7 +91,9 @@ class Groups(ListPage[WatchedGroup]):
         return self._lines
 
     def _draw(self, width: int, height: int) -> list[Line]:
-        if self.watch.is_known:
+        if self.watch.is_known and self.view.is_external:
+            self.nothing = "no groups that this user may see"
+        elif self.watch.is_known:
             self.nothing = (
                 f"no groups yet; to create one: {typed('kcluster consume TOPIC -g GROUP')}"
             )
@@ -96,9 +101,7 @@ class Groups(ListPage[WatchedGroup]):
             self.nothing = "asking the brokers"
         self._longest = max((width_of(clean(each)) for each in self.watch.groups), default=0)
         lines = super().draw(width, height)
-        self._on_screen = frozenset(
-            each.name for each in self.found()[self._first : self._first + self.room]
-        )
+        self._on_screen = frozenset(each.name for each in self.on_screen())
         return lines
 
     def _widths(self, width: int) -> tuple[int, int, int]:

@@ -7,20 +7,23 @@ from collections.abc import Sequence
 from kcluster.tui import keys
 from kcluster.tui.lines import Line
 from kcluster.tui.page import Host, Page
+from kcluster.tui.panels import unknown_texts
 from kcluster.tui.partition_why import wrapped
 from kcluster.tui.scroll_page import ScrollPage
 
 TERMS = (
-    ("L F f", "leader, follower in the ISR, follower that is not in the ISR"),
-    ("x !", "the broker of this replica is down, the log of this replica has failed"),
-    ("lag", "number of records by which a replica is behind its leader"),
-    ("HIGH-WM", "high watermark: consumers can read the records below it"),
-    ("URP", "under-replicated partitions: fewer replicas in the ISR than assigned"),
-    ("disk", "used part of the file system with the broker's data"),
-    ("clients", "open TCP connections; ZeroMQ clients of the last ten seconds"),
-    ("mouse", "a click does what Enter or the letter does; Shift lets you select text"),
+    ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),
+    ("x !", "the broker of this replica is down, the log of this replica has failed", None),
+    ("lag", "number of records by which a replica is behind its leader", None),
+    ("HIGH-WM", "high watermark: consumers can read the records below it", None),
+    ("URP", "under-replicated partitions: fewer replicas in the ISR than assigned", None),
+    ("disk", "used part of the file system with the broker's data", None),
+    ("clients", "open TCP connections; ZeroMQ clients of the last ten seconds", "local"),
+    ("REC/S", "records written in a second; of a broker, to the partitions it leads", "external"),
+    ("looks", "a change that is undone between two looks is not seen", "external"),
+    ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),
 )
-"""Explanations of letters and words on the screen."""
+"""Explanations of letters and words on the screen. The third value is as `Key.only`."""
 
 NAME = 14
 """The width of the column for keys and terms."""
@@ -45,14 +48,17 @@ class Help(ScrollPage):
         rows += _entry(letters, "key", "the pages in the bar at the top", width)
         rows += self._rows(keys.KEYS, width)
         rows.append(())
-        for name, text in TERMS:
-            rows += _entry(name, "label", text, width)
+        for name, text, only in TERMS:
+            if only in (None, self.view.kind):
+                rows += _entry(name, "label", text, width)
+        for place, text in enumerate(unknown_texts(self.view)):
+            rows += _entry("" if place else "not known", "warn", text, width)
         return rows
 
     def _rows(self, of: Sequence[keys.Key], width: int) -> list[Line]:
         return [
             row
-            for key in of
+            for key in self.view.offered(of)
             if key.text and not (self.view.is_read_only and key.breaks)
             for row in _entry(key.shown, "key", key.text, width)
         ]

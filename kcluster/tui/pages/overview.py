@@ -12,7 +12,7 @@ from kcluster.tui.dialog import filter_prompt
 from kcluster.tui.event_panel import event_panel
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, box
-from kcluster.tui.matrix import matrix, row_at
+from kcluster.tui.matrix import matrix, row_at, shown_rows
 from kcluster.tui.page import Host, Page
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.faults import OutageEvents, outage_line
@@ -42,6 +42,8 @@ class Heights(NamedTuple):
     """The newest outage."""
     events: int
     load: int
+    unknown: int = 0
+    """What an external cluster has not told."""
 
 
 def divide(view: View, width: int, height: int) -> Heights:
@@ -49,24 +51,28 @@ def divide(view: View, width: int, height: int) -> Heights:
     assert view.snapshot is not None
     screen = height + FRAME
     count, partitions = len(view.snapshot.brokers), len(view.snapshot.partitions)
-    has_cards = screen >= 30 and count > 0 and width // count >= brokers.CARD_WIDTH_MIN
-    coordinator = 1 if screen >= 30 else 0
+    has_processes = view.snapshot.external is None
+    has_cards = has_processes and screen >= 30 and 0 < count <= width // brokers.CARD_WIDTH_MIN
+    coordinator = 1 if screen >= (30 if has_processes else 20) else 0
     has_row = not coordinator and screen >= 20
     if has_cards:
         tall = brokers.CARD_HEIGHT
     else:
-        tall = 3 + has_row + min(count, max(3, screen // 4))
+        # An external cluster usually has so many partitions that they need the room more.
+        most = screen // 4 if has_processes else screen // 4 - 3
+        tall = 3 + has_row + min(count, max(3, most))
     # A kill gives seven lines of events: command, signal, end, fencing, ISR, election, groups.
     sizes = ((40, 10), (36, 8), (30, 6), (22, 5))
     events = next((lines for least, lines in sizes if screen >= least), 0)
-    load = 3 if screen >= 36 else 1 if view.shown_load.phase != "off" else 0
+    load = 3 if screen >= 36 and has_processes else 1 if view.shown_load.phase != "off" else 0
     outage = 1 if view.outages.found and screen >= 20 else 0
-    body = height - coordinator - tall - outage - events - load
+    unknown = min(len(panels.unknown_texts(view)), screen // 10)
+    body = height - coordinator - tall - outage - events - load - unknown
     if events:
         # Lines that the partitions do not need go to the events.
         spare = max(0, min(EVENTS_MORE, body - partitions - 4))
         events, body = events + spare, body - spare
-    return Heights(has_cards, has_row, coordinator, tall, body, outage, events, load)
+    return Heights(has_cards, has_row, coordinator, tall, body, outage, events, load, unknown)
 
 
 def _newest_outage(view: View, width: int, *, is_active: bool) -> Line:
@@ -96,8 +102,11 @@ class Overview(Page):
             "tab",
             "",
             "switch between partitions, the newest outage, and events",
+            only="local",
         ),
-    )
+        Key("tab,shift+tab", "panel", "tab", "", "switch between partitions and events",
+            only="external"),
+    )  # fmt: skip
     has_brokers = True
     every_s = 1.0
 
@@ -109,6 +118,8 @@ class Overview(Page):
         events."""
         self._room = Heights(False, False, 0, 0, 0, 0, 0, 0)
         self._width = 0
+        if self.view.is_external:
+            self.every_s = 0.0  # The page fetches only loads, which need a local cluster.
 
     def draw(self, width: int, height: int) -> list[Line]:
         view = self.view
@@ -139,7 +150,10 @@ class Overview(Page):
                 Row().add(" load ", "label").extend(panels.load(view, view.shown_load, width - 6))
             )
             lines.append(load_row.line(width))
-        return lines
+        return lines + panels.unknown(view, width, room.unknown)
+
+    def watched(self) -> list[tuple[str, int]]:
+        return [(p.topic, p.partition) for p in shown_rows(self.partitions, self._room.partitions)]
 
     # --- loads of other terminals ---------------------------------------------------------
 

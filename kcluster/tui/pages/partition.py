@@ -13,6 +13,8 @@ from kcluster.model import TopicPartition
 from kcluster.observe.causes import History
 from kcluster.observe.held_back_texts import command, held_back_text
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from kcluster.tui import figures
+from kcluster.tui.event_panel import STYLES
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import EMPTY, Line, clean
 from kcluster.tui.page import Host, Page
@@ -47,6 +49,8 @@ class Partition(ScrollPage):
         """The rows of the changes, with the history and the width that they were made for."""
         self._height = 0
         """The number of lines of the page."""
+        if self.view.is_external:
+            self.every_s = 0.0  # The page fetches only from the files of a local cluster.
 
     def title(self) -> str:
         return clean(str(self._tp))
@@ -54,6 +58,11 @@ class Partition(ScrollPage):
     def partition(self) -> PartitionStatus | None:
         snapshot = self.view.snapshot
         return snapshot.partition(*self._tp) if snapshot is not None else None
+
+    def watched(self) -> list[tuple[str, int]]:
+        """All of the topic, because the page of the records can go on to the others."""
+        found = self.view.snapshot.partitions if self.view.snapshot is not None else []
+        return [self._tp, *((p.topic, p.partition) for p in found if p.topic == self._tp.topic)]
 
     def fetch(self) -> Found:
         snapshot, partition = self.view.snapshot, self.partition()
@@ -101,10 +110,23 @@ class Partition(ScrollPage):
 
     def _change_rows(self, width: int) -> list[Line]:
         """The changes, which take longer to draw than all other lines."""
+        if self.view.is_external:
+            return self._event_rows(width)
         history = self._found.history
         if self._changes is None or self._changes[:2] != (history, width):
             self._changes = history, width, change_rows(history, width)
         return self._changes[2]
+
+    def _event_rows(self, width: int) -> list[Line]:
+        """The changes that this screen has seen, the newest first. Their causes are not known."""
+        rows: list[Line] = []
+        for event in reversed(self.view.recent_events):
+            if event.topic == self._tp.topic and event.partition in (-1, self._tp.partition):
+                at = f" {figures.clock(event.at_ms, with_ms=False)}  "
+                for text in wrapped(clean(event.text), width - len(at)):
+                    rows.append(((at, "dim"), (text, STYLES.get(event.type, ""))))
+                    at = " " * len(at)
+        return rows or [((" none since this screen was opened", "dim"),)]
 
     def _picture(self, partition: PartitionStatus, width: int) -> list[Line]:
         assert self.view.snapshot is not None
@@ -115,7 +137,7 @@ class Partition(ScrollPage):
         states = {broker.id: broker.state for broker in self.view.snapshot.brokers}
         return partition_picture(
             partition, width, self._height - BESIDE_PICTURE, symbols, logs, states=states,
-            newest=records,
+            newest=records, has_segments=self.view.snapshot.external is None,
         )  # fmt: skip
 
     def _steady(self, records: int, now_ms: int) -> int:
@@ -151,6 +173,7 @@ def _state(partition: PartitionStatus) -> Line:
     def ids(brokers: Sequence[int]) -> str:
         return ", ".join(map(str, brokers)) or "none"
 
-    text = f"   epoch {partition.leader_epoch}   ISR {ids(partition.isr)}"
+    text = f"   epoch {partition.leader_epoch}" if partition.leader_epoch >= 0 else ""
+    text += f"   ISR {ids(partition.isr)}"
     missing = f"   ELR {ids(partition.elr)}" if partition.elr else ""
     return ((" CHANGES", "title"), (text, ""), (missing, "warn"))

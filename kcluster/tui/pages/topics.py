@@ -12,16 +12,15 @@ from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
-from kcluster.tui.topic_figures import TopicFigures, leader_of, topic_figures
+from kcluster.tui.topic_figures import RETENTION, TopicFigures, leader_of, topic_figures
 
 DEFAULTS_MS = 5_000
 """Timeout of the request for the settings that topics take from the brokers."""
+EXTERNAL_DEFAULTS_S = 60.0
+"""How often an external cluster is asked for them."""
 
 DETAILS_FROM = 18
 """Pages of this height have details of the topic under the cursor."""
-
-RETENTION = ("retention.ms", "retention.bytes", "cleanup.policy")
-"""The settings that the column RETENTION shows."""
 
 NAME_MIN, NAME_USUAL = 16, 40
 
@@ -29,14 +28,15 @@ NAME_MIN, NAME_USUAL = 16, 40
 class Column(NamedTuple):
     name: str
     width: int
+    figure: str = ""
+    """The field of `TopicFigures` that it shows, if an external cluster may not tell it."""
 
 
 COLUMNS = (
-    Column("PARTS", 6), Column("REPL", 5), Column("REC/S", 7), Column("BYTES/S", 8),
-    Column("RECORDS", 8), Column("SIZE", 6),
+    Column("PARTS", 6), Column("REPL", 5), Column("REC/S", 7),
+    Column("BYTES/S", 8, "bytes_per_s"), Column("RECORDS", 8), Column("SIZE", 6, "size"),
 )  # fmt: skip
 """The columns with numbers, between the name and the retention."""
-NUMBERS_WIDTH = sum(column.width for column in COLUMNS)
 RETENTION_WIDTH = 11
 SETTINGS_MIN = 20
 """The smallest width of the last column, which narrow screens do not have."""
@@ -58,7 +58,7 @@ class Topics(ListPage[TopicFigures]):
             breaks=True),
         Key("d", "delete", "d", "delete", "delete the topic", breaks=True),
         Key("x", "clean_up", "x", "clean up", "apply the retention and compaction of the topic now",
-            breaks=True),
+            breaks=True, only="local"),
         keys.FILTER,
         keys.ORDER._replace(brief=""),
     )  # fmt: skip
@@ -73,9 +73,13 @@ class Topics(ListPage[TopicFigures]):
         self._found_at = (0, 0, 0)
         self._longest = 0
         """The width of the longest name."""
+        self._columns: Sequence[Column] = COLUMNS
         self._defaults: Mapping[str, str] = {
             name: TOPIC_SETTINGS[name].default or "" for name in RETENTION
         }
+        if self.view.is_external:
+            self._defaults, self.every_s = {}, EXTERNAL_DEFAULTS_S
+            self.nothing = "no topics that this user may see"
         self._admin: Admin | None = None
 
     # --- data -----------------------------------------------------------------------------
@@ -91,13 +95,23 @@ class Topics(ListPage[TopicFigures]):
             self._found = topic_figures(snapshot, self.view.past)
             self._longest = max((width_of(each.name) for each in self._found), default=0)
             self._sort()
+            if snapshot.external is not None:
+                self._columns = [each for each in COLUMNS if self._is_known(each)]
+
+    def _is_known(self, column: Column) -> bool:
+        return not column.figure or any(
+            getattr(topic, column.figure) is not None for topic in self._found
+        )
+
+    def watched(self) -> list[tuple[str, int]]:
+        return [(p.topic, p.partition) for topic in self.on_screen() for p in topic.partitions]
 
     def _sort(self) -> None:
         found = self._found
         if self.order == "records/s":
             found.sort(key=lambda topic: -(topic.records_per_s or 0))
         elif self.order == "size":
-            found.sort(key=lambda topic: -topic.size)
+            found.sort(key=lambda topic: -(topic.size or 0))
         else:
             found.sort(key=lambda topic: topic.name)
         found.sort(key=lambda topic: topic.is_internal)
@@ -109,11 +123,18 @@ class Topics(ListPage[TopicFigures]):
         plain = next(
             (p.topic for p in snapshot.partitions if p.topic not in snapshot.topic_settings), None
         ) if snapshot is not None else None  # fmt: skip
-        if plain is None:
+        if plain is None or self._are_settings_refused:
             return {}
         if self._admin is None:
             self._admin = self.view.admin(DEFAULTS_MS)
-        return {each.name: each.value for each in self._admin.configs(plain) if each.value}
+        found = self._admin.configs(plain)
+        return {each.name: each.value for each in found if each.value and each.source != "topic"}
+
+    @property
+    def _are_settings_refused(self) -> bool:
+        """Whether a topic without settings in the snapshot may have some all the same."""
+        external = self.view.snapshot.external if self.view.snapshot is not None else None
+        return external is not None and "settings" in external.unknown
 
     def fetched(self, found: Mapping[str, str]) -> None:
         self._defaults = {**self._defaults, **found}
@@ -140,10 +161,24 @@ class Topics(ListPage[TopicFigures]):
     def text_of(self, row: TopicFigures) -> str:
         return row.name
 
+    @property
+    def _has_settings(self) -> bool:
+        snapshot = self.view.snapshot
+        return bool(self._defaults or (snapshot is not None and snapshot.topic_settings))
+
+    def _name_width(self, width: int) -> int:
+        """A long name takes the room of the last column."""
+        rest = width - sum(column.width for column in self._columns)
+        rest -= RETENTION_WIDTH if self._has_settings else 0
+        usual = min(NAME_USUAL, rest if rest < NAME_USUAL else rest - SETTINGS_MIN)
+        return max(NAME_MIN, usual, min(self._longest, rest))
+
     def head(self, width: int) -> Line:
-        row = Row().add(left("TOPIC", _name_width(width, self._longest)), "dim")
-        for column in COLUMNS:
+        row = Row().add(left("TOPIC", self._name_width(width)), "dim")
+        for column in self._columns:
             row.add(right(column.name, column.width), "dim")
+        if not self._has_settings:
+            return row.line()
         row.add("  " + left("RETENTION", RETENTION_WIDTH - 2), "dim")
         if width - row.width >= SETTINGS_MIN:
             row.add("  OTHER SETTINGS", "dim")
@@ -151,7 +186,7 @@ class Topics(ListPage[TopicFigures]):
 
     def line(self, row: TopicFigures, width: int) -> Line:
         style = "dim" if row.is_internal else ""
-        line = Row().add(left(clean(row.name), _name_width(width, self._longest)), style)
+        line = Row().add(left(clean(row.name), self._name_width(width)), style)
         in_sync = min((len(each.isr) for each in row.partitions), default=0)
         if any(each.is_offline for each in row.partitions):
             replicas, how = f"0/{row.replicas}", "bad"
@@ -161,11 +196,15 @@ class Topics(ListPage[TopicFigures]):
             replicas, how = str(row.replicas), style
         values = (
             (str(len(row.partitions)), style), (replicas, how),
-            (_rate(row.records_per_s), style), (figures.short_rate(row.bytes_per_s), style),
+            (figures.records_rate(row.records_per_s), style),
+            (figures.short_rate(row.bytes_per_s), style),
             (figures.count(row.records), style), (figures.size(row.size), style),
         )  # fmt: skip
         for column, (text, text_style) in zip(COLUMNS, values, strict=True):
-            line.add(right(text, column.width), text_style)
+            if column in self._columns:
+                line.add(right(text, column.width), text_style)
+        if not self._has_settings:
+            return line.line()
         kept = retention({**self._defaults, **row.settings})
         line.add(f"  {kept}".ljust(RETENTION_WIDTH), style)
         if width - line.width >= SETTINGS_MIN:
@@ -181,7 +220,8 @@ class Topics(ListPage[TopicFigures]):
         room = height // 3 - 2
         rows: list[Line] = []
         own = _settings(topic.settings) if topic.settings else "all as the brokers have them"
-        rows.append(((" settings  ", "label"), (clean(own), "")))
+        if topic.settings or not self._are_settings_refused:
+            rows.append(((" settings  ", "label"), (clean(own), "")))
         rows += partition_rows(topic, width - 2, room - 1)
         return box(clean(topic.name), rows, width, len(rows) + 2, self.view.symbols)
 
@@ -224,27 +264,14 @@ class Topics(ListPage[TopicFigures]):
         self._sort()
 
 
-def _name_width(width: int, longest: int) -> int:
-    """A long name takes the room of the last column."""
-    rest = width - NUMBERS_WIDTH - RETENTION_WIDTH
-    usual = min(NAME_USUAL, rest if rest < NAME_USUAL else rest - SETTINGS_MIN)
-    return max(NAME_MIN, usual, min(longest, rest))
-
-
-def _rate(records_per_s: float | None) -> str:
-    if records_per_s is None:
-        return figures.NONE
-    return (
-        figures.count(int(records_per_s + 0.5)) if records_per_s >= 1 or not records_per_s else "<1"
-    )
-
-
 def _settings(settings: Mapping[str, str]) -> str:
     return " ".join(f"{name}={value}" for name, value in sorted(settings.items()))
 
 
 def retention(settings: Mapping[str, str]) -> str:
     """How long a topic keeps its records: 7d, 7d 1.0G, compact."""
+    if any(name not in settings for name in RETENTION):
+        return figures.NONE
     policy = settings["cleanup.policy"]
     words = ["compact"] if "compact" in policy else []
     if "delete" in policy:
@@ -273,7 +300,9 @@ def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
         )
         text += f"  ISR {','.join(map(str, each.isr))}"
         if log is not None:
-            text += f"  offsets {log.log_start}..{log.high_watermark}  {figures.size(log.size)}"
+            start = "" if log.log_start is None else log.log_start
+            text += f"  offsets {start}..{log.high_watermark}"
+            text += "" if log.size is None else f"  {figures.size(log.size)}"
         texts.append(text)
     wide = max(map(width_of, texts)) + 3
     across = max(1, min(COLUMNS_MAX, (width - 12) // wide))

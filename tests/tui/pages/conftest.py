@@ -51,7 +51,7 @@ class Screen:
 
         monkeypatch.setattr("kcluster.client.admin.Admin", MadeUpAdmin)
 
-        def carry_out(name: str, action: Any, ended: Callable[[str, str], object]) -> None:
+        def carry_out(action: Any, ended: Callable[[str, str], object]) -> None:
             self.commands.append(action.command)
 
         monkeypatch.setattr("kcluster.tui.app.carry_out", carry_out)

@@ -1,0 +1,185 @@
+"""The screen of a cluster that is known only through Kafka's requests. There is no cluster.
+
+`GOLDEN=write pytest tests/tui/test_external.py` writes the pictures anew.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from unittest.mock import Mock
+
+import pytest
+
+from kcluster import command_hints
+from kcluster.client.connect import Target
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    ExternalStatus,
+    PartitionStatus,
+    ReplicaStatus,
+    SupervisorStatus,
+)
+from kcluster.observe.watch import Update
+from kcluster.tui import topic_actions
+from kcluster.tui.app import LEAVE_RUNNING, Top
+from kcluster.tui.client_actions import command_line
+from kcluster.tui.lines import plain, width_of
+from kcluster.tui.pages.topics import Topics
+from kcluster.tui.view import View
+from tests.tui.examples import NOON_MS, event
+from tests.tui.test_pictures import assert_golden
+
+ADDRESS = "kafka.example.com:9092"
+REFUSED = {
+    "sizes": "the user may not describe the cluster",
+    "controller": "the user may not describe the cluster",
+    "settings": "the user may not describe the settings of topics",
+}
+
+
+def snapshot(ids: Sequence[int], second: int, *, is_refused: bool) -> ClusterSnapshot:
+    """The last broker is gone. With `is_refused`, the user may only describe topics."""
+    gone, partitions = ids[-1], []
+    for place, (topic, number) in enumerate((t, n) for t in ("clicks", "orders") for n in range(3)):
+        own = [ids[(place - each) % len(ids)] for each in range(3)]
+        isr = [id for id in own if id != gone]
+        end, size = 90_000 * place + 120 * second, None if is_refused else (place + 1) << 22
+        replicas = [
+            ReplicaStatus(id, "down") if id == gone else
+            ReplicaStatus(id, "leader", 0, end, end, 0, size) if id == isr[0] else
+            ReplicaStatus(id, "in-sync", None, end - place, None, place, size)
+            for id in own
+        ]  # fmt: skip
+        partitions.append(PartitionStatus(topic, number, isr[0], 4, isr, [], replicas))
+    brokers = [
+        BrokerStatus(
+            id, None, "gone" if id == gone else "running", f"b{id}.example.com", 9092, "",
+            leads=sum(p.leader == id for p in partitions),
+            replicas=sum(r.broker == id for p in partitions for r in p.replicas),
+            size=None if is_refused or id == gone else 84 << 20,
+            max_lag=None if id == gone else 5, rack=None if is_refused else f"use1-az{id % 3}",
+        )
+        for id in ids
+    ]  # fmt: skip
+    rates = {"clicks": dict.fromkeys(range(3), 0.0), "orders": dict.fromkeys(range(3), 120.0)}
+    external = ExternalStatus(
+        2_000, None if is_refused else ids[0], REFUSED if is_refused else {}, 100_000, rates,
+        {ids[1]: "connection refused"} if is_refused else {},
+    )  # fmt: skip
+    return ClusterSnapshot(
+        1, "prod", "degraded", [f"broker {gone} is gone"], "MkU3OEVB", ADDRESS, "",
+        SupervisorStatus(0), CoordinatorStatus(None, "", ""), brokers, partitions,
+        at_ms=NOON_MS + 1000 * second, external=external,
+    )  # fmt: skip
+
+
+def top(ids: Sequence[int] = (0, 153, 1001), *, is_refused: bool = False) -> Top:
+    view = View("prod", is_read_only=True, external=Target(ADDRESS))
+    for second in range(9):
+        view.update(Update(snapshot(ids, second, is_refused=is_refused), []))
+    view.recent_events.append(
+        event(1, 0, "election", "Elected", f"leader {ids[-1]} → {ids[0]}", topic="clicks",
+              partition=0, process=-1)
+    )  # fmt: skip
+    return Top(view)
+
+
+def shown(app: Top, size: tuple[int, int], *keys: str) -> str:
+    for key in keys:
+        app.press(key, key)
+    lines = [plain(line) for line in app._frame.draw(app.pages, app.dialog, *size)]
+    assert {width_of(line) for line in lines} == {size[0]}
+    return "".join(f"{line.rstrip()}\n" for line in lines)
+
+
+@pytest.fixture(autouse=True)
+def _no_feeds(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr("kcluster.tui.app.PageFeed", Mock())
+    yield
+    command_hints.remember([])
+
+
+@pytest.mark.parametrize("size", [(80, 24), (140, 36)])
+def test_the_pictures_of_an_external_cluster(size: tuple[int, int]) -> None:
+    pictures = [
+        shown(top(), size),
+        shown(top(), size, "/", "c", "l", "enter", "enter"),
+        shown(top(), size, "T"),
+        shown(top(range(1001, 1031), is_refused=True), size),
+        shown(top(range(1001, 1031), is_refused=True), size, "T"),
+    ]
+    assert_golden("external-{}x{}".format(*size), "\n".join(pictures))
+
+
+@pytest.mark.parametrize("size", [(60, 16), (61, 20), (100, 30), (250, 70)])
+@pytest.mark.parametrize("keys", ["", "T", "G", "E", ["enter"], ["question_mark"]])
+def test_no_page_names_what_only_a_local_cluster_has(
+    size: tuple[int, int], keys: Sequence[str]
+) -> None:
+    text = shown(top(range(30), is_refused=True), size, *keys).lower()
+    words = "coord segment pid cpu kill load fault learn lesson process zeromq 00:00"
+    assert [word for word in words.split() if word in text] == []
+    assert "every 2s" in text
+
+
+def test_the_keys_for_processes_do_nothing_even_when_changes_are_allowed() -> None:
+    app = top()
+    app.view.is_read_only = False
+    assert [key for key in "kprscgulxCFL0" if app.press(key, key)] == []
+    assert [app.press(key, key) for key in "TxGax"] == [True, False, True, False, False]
+    assert "delete the topic clicks?" in shown(app, (80, 24), "T", "d")
+
+
+def test_a_change_needs_the_option_that_allows_it() -> None:
+    assert "started without --allow-changes" in shown(top(), (80, 24), "T", "d")
+
+
+def test_q_leaves_without_a_question() -> None:
+    app = top()
+    app.view.is_read_only = False
+    app.exit = Mock()  # type: ignore[method-assign]
+    app.press("q", "q")
+    app.exit.assert_called_once_with(LEAVE_RUNNING)
+
+
+def test_n_goes_through_all_brokers_and_no_coordinator() -> None:
+    app = top(range(1001, 1031))
+    assert "▸1030  ✗ GONE" in shown(app, (80, 24), "N")
+    assert "▸1001  ● up" in shown(app, (80, 24), "n")
+
+
+def test_pages_name_the_partitions_on_the_screen_from_the_cursor_on() -> None:
+    app = top()
+    shown(app, (60, 16))
+    assert 0 < len(app.page.watched()) <= app.page.room + 1
+    shown(app, (80, 24), "T", "down")
+    assert list(app.page.watched()) == [(t, n) for t in ("orders", "clicks") for n in range(3)]
+
+
+@pytest.mark.parametrize("options", [f"-b {ADDRESS} --user alice --password-file a", "-c prod"])
+def test_commands_repeat_the_options_of_the_screen(options: str) -> None:
+    command_hints.remember(["top", *options.split(), "--allow-changes"])
+    line = command_line(top().view, "topic delete", ["orders"])
+    assert line.endswith(f" topic delete {options} orders")
+
+
+def test_refused_settings_are_not_asked_for_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(View, "admin", admin := Mock())
+    assert Topics(top(is_refused=True)).fetch() == {}
+    admin.assert_not_called()
+
+
+def test_clients_also_try_brokers_that_answer_and_learn_all_addresses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("kcluster.client.admin.Admin", admin := Mock())
+    top((1, 2, 3, 4), is_refused=True).view.admin()
+    assert admin.call_args.args == (f"b1.example.com:9092,b3.example.com:9092,{ADDRESS}",)
+    admin.return_value.cluster.assert_called_once()
+
+
+def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() -> None:
+    assert topic_actions._deletes_more({}, {"retention.ms": "1"})
+    assert not topic_actions._deletes_more({}, {"max.message.bytes": "1"})
