@@ -134,7 +134,8 @@ def _target_for(name: str, command: str) -> tuple[str, ...]:
         or re.search(r" (-c|-b|--cluster|--bootstrap|--help)\b", command)
     ):
         return ()
-    if name in WITHOUT_CLUSTER if _target[0] == "-c" else name not in WITH_BOOTSTRAP:
+    is_own = _target[0] == "-c" and not _is_saved
+    if name in WITHOUT_CLUSTER if is_own else name not in WITH_BOOTSTRAP:
         return ()
     return _target
 

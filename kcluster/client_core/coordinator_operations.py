@@ -148,13 +148,17 @@ def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[in
     timeout_ms = FIRST_TIMEOUT_MS
     with Reason() as reason:
         while True:
-            before = yield from _topic_leaders(kind)
+            described = yield from answered(ANY, _metadata(kind), METADATA_VERSION)
+            before = _leaders(kind, described)
             if lost := [tp for tp, (leader, _) in before.items() if leader == NO_LEADER]:
                 yield from reason.wait(
                     ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{min(lost)} has no leader"
                 )
                 continue
             brokers = sorted({leader for leader, _ in before.values()})
+            if any(t.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for t in described.topics):
+                # Few users may describe the topic. For the others, each broker may be a leader.
+                brokers = sorted(each.node_id for each in described.brokers)
             code = int(ErrorCode.COORDINATOR_NOT_AVAILABLE)
             if (yield from _know_that_they_lead(kind, brokers, before, timeout_ms)):
                 responses = yield [

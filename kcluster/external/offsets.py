@@ -174,7 +174,7 @@ def transactions(known: Known, id: int) -> Question:
                 partition.status = None
                 known.wanted.add("transactional ids")
     if codes & DENIALS:
-        raise Refused(lacks("READ on a topic with an open transaction"))
+        raise Refused(lacks("READ on a topic that may have an open transaction"))
 
 
 def transactional_ids(known: Known, _: int) -> Question:

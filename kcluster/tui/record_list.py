@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.client.admin import Admin
+from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import figures
 from kcluster.tui.keys import Key
@@ -46,6 +47,8 @@ WIDE: Final = 100
 
 DAY_MS: Final = 86_400_000
 
+DENIED: Final = "the user lacks the right READ on this topic"
+
 FORMAT = Key("f", "format", "f", "format", "show contents as text, JSON or bytes")
 COPY = Key("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
 
@@ -71,6 +74,8 @@ class RecordList(ListPage[Seen]):
         self._next: Read | None = None
         """What the thread reads next."""
         self._is_reading = False
+        self._is_denied = False
+        """The user may not read the topic. The page does not ask again, since brokers log that."""
         self._bell = threading.Event()
         """Wakes the thread."""
         self._of_thread = threading.local()
@@ -118,7 +123,7 @@ class RecordList(ListPage[Seen]):
 
     def _plan(self) -> None:
         """Have the thread read what is missing."""
-        if not self._is_reading and self._next is None and self._logs:
+        if not (self._is_reading or self._is_denied) and self._next is None and self._logs:
             self._next = self._next_read()
             if self._next is not None:
                 self._bell.set()
@@ -131,7 +136,13 @@ class RecordList(ListPage[Seen]):
             if read is None:
                 return None
             reading = read_ranges(self._topic, read.ranges, search=self._search)
-            return read, self._admin().do(reading, READ_MS)
+            parts = self._admin().do(reading, READ_MS)
+            errors = {part.error for part in parts}
+            if ErrorCode.TOPIC_AUTHORIZATION_FAILED in errors:
+                self._is_denied = True
+            elif ErrorCode.BROKER_NOT_AVAILABLE in errors and self.view.is_external:
+                self._admin().cluster()  # A broker that was down before has an address again.
+            return read, parts
         finally:
             self._is_reading = False
 

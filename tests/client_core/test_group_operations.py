@@ -17,7 +17,7 @@ from kcluster.wire.messages import describe_groups as de
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages import offset_fetch as of
-from kcluster.wire.messages.metadata import MetadataResponseBroker
+from kcluster.wire.messages.metadata import MetadataResponseBroker, MetadataResponseTopic
 from kcluster.wire.records import Record
 from tests.client_core.cluster_of_lists import BROKERS
 from tests.client_core.test_admin import AdministeredLists, run
@@ -233,6 +233,18 @@ def test_groups_are_not_listed_while_some_have_no_coordinator() -> None:
     with pytest.raises(ApiError, match="__consumer_offsets-1 has no leader") as late:
         run(cluster, group_operations.groups())
     assert late.value.code is ErrorCode.COORDINATOR_NOT_AVAILABLE
+
+
+def test_groups_are_listed_for_a_user_who_may_not_describe_their_topic() -> None:
+    class Hiding(Coordinated):
+        def _MetadataRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+            code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            denied = MetadataResponseTopic(name="__consumer_offsets", error_code=code)
+            response = super()._MetadataRequest(broker, request)
+            return msgspec.structs.replace(response, topics=[denied])
+
+    listed = run(Hiding(), group_operations.groups())
+    assert [each.group for each in listed] == ["classic", "modern"]
 
 
 def test_a_timeout_is_raised_with_the_error_of_the_coordinator() -> None:

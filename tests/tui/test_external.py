@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from unittest.mock import Mock
 
@@ -120,7 +121,7 @@ def test_no_page_names_what_only_a_local_cluster_has(
 ) -> None:
     text = shown(top(range(30), is_refused=True), size, *keys).lower()
     words = "coord segment pid cpu kill load fault learn lesson process zeromq 00:00"
-    assert [word for word in words.split() if word in text] == []
+    assert [word for word in words.split() if re.search(rf"\b{word}", text)] == []
     assert "every 2s" in text
 
 

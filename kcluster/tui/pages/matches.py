@@ -11,7 +11,7 @@ from kcluster.tui.dialog import Prompt
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, clean, width_of
 from kcluster.tui.page import Host
-from kcluster.tui.record_list import COPY, FORMAT, RecordList
+from kcluster.tui.record_list import COPY, DENIED, FORMAT, RecordList
 from kcluster.tui.record_matches import RecordMatches
 from kcluster.tui.record_reading import EXCERPT_BYTES, Part, Seen
 from kcluster.tui.record_text import BYTES
@@ -118,6 +118,8 @@ class Matches(RecordList):
         unfinished = self._matches.unfinished()
         if not self._indexes:
             return "the topic was deleted", "warn"
+        if self._is_denied:
+            return DENIED, "warn"
         if self._is_stopped:
             return "stopped; → goes on", "warn"
         if any(not each.is_waiting for each in unfinished.values()):

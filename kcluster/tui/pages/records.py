@@ -16,7 +16,7 @@ from kcluster.tui.lines import clean
 from kcluster.tui.page import Host
 from kcluster.tui.pages.matches import SEARCH, Matches, search_prompt
 from kcluster.tui.pages.record import Record
-from kcluster.tui.record_list import COPY, FORMAT, READ_MS, RecordList
+from kcluster.tui.record_list import COPY, DENIED, FORMAT, READ_MS, RecordList
 from kcluster.tui.record_reading import Part, Seen
 from kcluster.tui.record_window import (
     Read,
@@ -37,8 +37,11 @@ class Records(RecordList):
         FORMAT,
         Key("w", "write", "w", "write", "write a record to the topic", breaks=True),
         COPY,
-        Key("tab", "segments", "tab", "segments", "show the segments of the record's partition"),
-    )
+        Key("tab", "segments", "tab", "segments", "show the segments of the record's partition",
+            only="local"),
+        Key("tab", "segments", "tab", "logs", "show the logs of the record's partition",
+            only="external"),
+    )  # fmt: skip
     hint = "enter: whole record   esc back"
     is_tail = True
 
@@ -95,6 +98,8 @@ class Records(RecordList):
     def _shown(self, count: int) -> str:
         window, logs = self._window, self._logs
         self.nothing = "no records; w writes one" if window.is_empty(logs) else "reading"
+        if self._is_denied:
+            self.nothing = DENIED
         if not logs:
             return "deleted" if self._topic_id else ""
         if window.is_live:

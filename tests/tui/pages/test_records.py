@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from kcluster.errors import ErrorCode
+from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records import Record
 from tests.tui.examples import NOON_MS
 from tests.tui.pages.conftest import Screen
@@ -72,6 +74,16 @@ def test_a_jump_shows_the_record_at_an_offset_first(screen: Screen) -> None:
     text = screen.see(SMALL, *OPEN_MADE, ["value 499"], "home", ["value 0"])
     assert "value 0" in rows(text)[0]
     assert "not a position" in screen.see(SMALL, *OPEN_MADE, "j", *"soon", "enter")
+
+
+def test_a_user_who_may_not_read_is_told_so(
+    screen: Screen, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    numbered(screen, 5)
+    denied = PartitionData(partition_index=0, error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+    response = FetchResponse(responses=[FetchableTopicResponse(topic="made", partitions=[denied])])
+    monkeypatch.setattr(screen.topic, "_answer", lambda ask: response)
+    assert "reading" not in screen.see(SMALL, *OPEN_MADE, ["lacks the right READ"])
 
 
 def test_the_list_goes_on_above_the_first_row(screen: Screen) -> None:
