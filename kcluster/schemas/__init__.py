@@ -5,6 +5,11 @@ The package does no I/O. The libraries of a format are imported with its first s
 schema           what all formats have in common, and `parse`, which reads a schema of any format
 
 Avro
+avro_schema         the class, and the canonical text
+avro_types          reads the text into a graph of types
+avro_compatibility  whether one schema can read the data of another
+avro_values         values as bytes and as JSON
+avro_logical_types  decimals, dates and times as text
 
 JSON Schema
 

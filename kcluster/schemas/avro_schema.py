@@ -1,0 +1,155 @@
+"""An Avro schema, and its canonical text.
+
+The text is what `Schema.toString()` of Apache Avro 1.12 for Java writes, since Confluent's registry
+stores that text and derives the GUID of a schema from it.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections import ChainMap
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any
+
+from kcluster.schemas import avro_values
+from kcluster.schemas.avro_compatibility import incompatibilities
+from kcluster.schemas.avro_types import PRIMITIVES, Field, Parser, Type, check_depth, listed
+from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType
+
+
+class AvroSchema(Schema):
+    type = SchemaType.AVRO
+
+    def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
+        self._referenced: dict[str, Type] = {}
+        for name, reference in references.items():
+            if not isinstance(reference, AvroSchema):
+                raise InvalidSchema(f"the reference {name} has the type {reference.type}, not AVRO")
+            self._referenced.update(reference._types)
+        parser = Parser(text, self._referenced)
+        if undefined := parser.undefined():
+            raise InvalidSchema(
+                f"neither the schema nor its references define the type {listed(undefined)}"
+            )
+        parser.check_names_and_defaults()
+        self._root = parser.root
+        self._types: Mapping[str, Type] = ChainMap(parser.named, self._referenced)
+        self.text = _Printer(self._referenced, is_sorted=False).text(self._root)
+        check_depth(self.text)  # a definition moves to the first use of its name
+        if re.search("[\ud800-\udfff]", self.text):
+            raise InvalidSchema("the schema has half of a surrogate pair, which is no character")
+
+    @classmethod
+    def names_in(cls, text: str) -> list[str]:
+        return Parser(text, {}).undefined()
+
+    def normalized(self) -> str:
+        return _Printer(self._referenced, is_sorted=True).text(self._root)
+
+    def cannot_read(self, writer: Schema) -> list[str]:
+        assert isinstance(writer, AvroSchema)
+        return incompatibilities(self._root, writer._root)
+
+    def decode(self, data: bytes) -> object:
+        return avro_values.decode(self._root, data)
+
+    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        return avro_values.encode(self._root, value)
+
+
+class _Printer:
+    def __init__(self, referenced: Mapping[str, Type], *, is_sorted: bool) -> None:
+        self._written = set(referenced)
+        self._is_sorted = is_sorted
+
+    def text(self, root: Type) -> str:
+        return _json(self._type(root, "", 0))
+
+    def _type(self, node: Type, outer_space: str, depth: int) -> object:
+        if depth > DEPTH_MAX:
+            raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
+        inner = [self._type(each, outer_space, depth + 1) for each in node.inner]
+        if node.kind == "union":
+            return inner
+        tree: dict[str, Any] = {"type": "error" if node.is_error else node.kind}
+        if not node.name:
+            if inner:
+                tree["items" if node.kind == "array" else "values"] = inner[0]
+            return tree | self._sorted(node.properties) if inner or node.properties else node.kind
+        if node.name in self._written:
+            return _relative(node.name, outer_space)
+        self._written.add(node.name)
+        space, _, tree["name"] = node.name.rpartition(".")
+        if space != outer_space:
+            tree["namespace"] = space
+        if node.doc or (node.doc == "" and not self._is_sorted):
+            tree["doc"] = node.doc
+        if node.kind == "record":
+            tree["fields"] = [
+                self._field(name, each, space, depth + 1) for name, each in node.fields.items()
+            ]
+        elif node.kind == "enum":
+            tree["symbols"] = node.symbols
+            if node.default_symbol is not None:
+                tree["default"] = node.default_symbol
+        else:
+            tree["size"] = node.size
+        tree |= self._sorted(node.properties)
+        if node.aliases:
+            aliases = sorted(node.aliases) if self._is_sorted else node.aliases
+            tree["aliases"] = [_relative(alias, space) for alias in aliases]
+        return tree
+
+    def _field(self, name: str, field: Field, space: str, depth: int) -> object:
+        tree: dict[str, Any] = {"name": name, "type": self._type(field.type, space, depth)}
+        if field.doc is not None:
+            tree["doc"] = field.doc
+        if field.has_default:
+            tree["default"] = self._sorted(field.default)
+            if self._is_sorted and field.type.kind in ("float", "double"):
+                tree["default"] = _real(field.default)
+        if field.order != "ascending":
+            tree["order"] = field.order
+        if field.aliases:
+            tree["aliases"] = sorted(field.aliases) if self._is_sorted else field.aliases
+        return {**tree, **self._sorted(field.properties)}
+
+    def _sorted(self, value: Any) -> Any:
+        if self._is_sorted and isinstance(value, dict):
+            return {key: self._sorted(value[key]) for key in sorted(value)}
+        if self._is_sorted and isinstance(value, list):
+            return [self._sorted(each) for each in value]
+        return value
+
+
+def _real(value: object) -> object:
+    return float(str(value)) if type(value) is int else value
+
+
+def _relative(name: str, space: str) -> str:
+    own_space, _, short = name.rpartition(".")
+    is_keyword = short in (*PRIMITIVES, "record", "enum", "array", "map", "union", "fixed")
+    return short if own_space == space and not is_keyword else name
+
+
+def _json(value: object) -> str:
+    """JSON as Jackson writes it: escapes have capital digits, and numbers are as in Java."""
+    if isinstance(value, dict):
+        return "{" + ",".join([f"{_json(key)}:{_json(each)}" for key, each in value.items()]) + "}"
+    if isinstance(value, list):
+        return "[" + ",".join([_json(each) for each in value]) + "]"
+    if isinstance(value, float) and not math.isfinite(value):
+        return f'"{json.dumps(value)}"'
+    if isinstance(value, float) and value and not 1e-3 <= abs(value) < 1e7:
+        digits, _, exponent = f"{Decimal(repr(value)).normalize():E}".partition("E")
+        return f"{digits if '.' in digits else digits + '.0'}E{int(exponent)}"
+    text = _plain_json(value)
+    if "\\u" in text:
+        return re.sub(r"\\(.)((?<=u)....)?", lambda m: f"\\{m[1]}{(m[2] or '').upper()}", text)
+    return text
+
+
+_plain_json = json.JSONEncoder(ensure_ascii=False).encode
