@@ -1,6 +1,7 @@
 """Schemas of Avro, JSON Schema and Protobuf: their canonical text, compatibility, and values.
 
-The package does no I/O. The libraries of a format are imported with its first schema.
+The package does no I/O, except that it runs protoc. The libraries of a format are imported with its
+first schema.
 
 schema           what all formats have in common, and `parse`, which reads a schema of any format
 
@@ -14,4 +15,8 @@ avro_logical_types  decimals, dates and times as text
 JSON Schema
 
 Protobuf
+protobuf_schema         a `.proto` file with its imports, and its values
+protobuf_compiler       runs protoc, which turns text into a descriptor
+protobuf_text           prints a descriptor as text
+protobuf_compatibility  the changes that are refused
 """

@@ -82,7 +82,11 @@ class Schema(abc.ABC):
 _CLASSES: Final = {
     SchemaType.AVRO: ("avro_schema", "AvroSchema", "avro"),
     SchemaType.JSON: ("json_schema", "JsonSchema", "jsonschema"),
-    SchemaType.PROTOBUF: ("protobuf_schema", "ProtobufSchema", "protobuf"),
+    SchemaType.PROTOBUF: (
+        "protobuf_schema",
+        "ProtobufSchema",
+        "grpcio-tools googleapis-common-protos",
+    ),
 }
 """The module and the class of each format, and the packages that it needs."""
 
