@@ -79,6 +79,8 @@ class ClusterFile(msgspec.Struct):
     cluster_id: str = ""
     """The cluster id that clients receive. Empty for the one that the coordinator has generated."""
     security: Security = Security()
+    registry_port: int = 0
+    """The port of the schema registry; 0 when the cluster has none."""
 
     @property
     def hosts(self) -> list[str]:
@@ -93,6 +95,14 @@ class ClusterFile(msgspec.Struct):
     @property
     def bootstrap(self) -> str:
         return ",".join(address_text(self.local_host, broker.port) for broker in self.brokers)
+
+    @property
+    def registry_url(self) -> str:
+        """The URL of the schema registry; empty when the cluster has none."""
+        if not self.registry_port:
+            return ""
+        scheme = "https" if self.security.has_tls else "http"
+        return f"{scheme}://{address_text(self.local_host, self.registry_port)}"
 
 
 def data_home() -> Path:
