@@ -20,8 +20,8 @@ COMMANDS = (
     "learn", "events", "why", "logs", "metrics", "segments", "dump-segment", "verify",
     "kill-broker", "start-broker", "stop-broker", "restart-broker", "pause-broker",
     "resume-broker", "add-broker", "remove-broker", "fault", "heal", "reassign", "restart",
-    "elect-leaders", "topic", "produce", "consume", "group", "groups", "transaction", "user",
-    "quota", "acl", "cert", "snapshot", "clock", "load", "chaos", "bench", "sim", "config",
+    "elect-leaders", "topic", "produce", "consume", "group", "groups", "transaction", "schema",
+    "user", "quota", "acl", "cert", "snapshot", "clock", "load", "chaos", "bench", "sim", "config",
     "completion",
 )  # fmt: skip
 """All commands, in the order of `--help`. They also tell a command line from a sentence such as
@@ -29,7 +29,7 @@ COMMANDS = (
 
 GROUPS = frozenset({
     "fault", "clock", "topic", "group", "transaction", "user", "quota", "acl", "cert", "snapshot",
-    "chaos", "bench", "config",
+    "chaos", "bench", "config", "schema",
 })  # fmt: skip
 """Groups: the next word names one of their commands, as in `topic create`."""
 
@@ -40,8 +40,12 @@ WITHOUT_CLUSTER = frozenset(
 
 WITH_BOOTSTRAP = frozenset({
     "top", "topic", "group", "groups", "transaction", "acl", "produce", "consume", "load", "status",
+    "schema",
 })  # fmt: skip
 """Commands with the option -b; of groups, those in which every command has it."""
+
+WITH_REGISTRY = frozenset({"schema", "produce", "consume", "top"})
+"""Commands with the option --registry, and with those whose names begin like it."""
 
 _COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
 
@@ -52,21 +56,26 @@ _target: tuple[str, ...] = ()
 """The options -c or -b of this command line."""
 _login: tuple[str, ...] = ()
 """The options of LOGIN of this command line, with their values."""
+_registry: tuple[str, ...] = ()
+"""The same for the options --registry..., without a sign-in in the URL."""
 _is_saved = False
 """Whether -c has the saved name of a cluster that kcluster does not run."""
 
 
 def remember(arguments: Sequence[str]) -> None:
     """Store which cluster the command line names, so that hints name the same one."""
-    global _target, _login, _is_saved  # noqa: PLW0603 - one command line for each process
+    global _target, _login, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
     _is_saved = False
     _target = _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster")
-    _login = ()
+    _login = _registry = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
     for place, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
         if word.partition("=")[0] in LOGIN:
             has_value = word != "--tls" and "=" not in word
             _login += tuple(arguments[place : place + 1 + has_value])
+        elif word.startswith("--registry"):
+            words = arguments[place : place + 1 + ("=" not in word)]
+            _registry += tuple(re.sub("://.*@", "://", each, flags=re.DOTALL) for each in words)
 
 
 def remember_saved() -> None:
@@ -124,6 +133,8 @@ def _with_target(name: str, command: str) -> str:
         below = re.match(r" [a-z-]+", command[end:])
         end += below.end() if below is not None else 0
     added = (*_target_for(name, command), *_login_for(name, command))
+    if name in WITH_REGISTRY and not re.search(" --(registry|help)", command):
+        added += _registry
     return f"{command[:end]} {shlex.join(added)}{command[end:]}" if added else command
 
 

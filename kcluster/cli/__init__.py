@@ -5,7 +5,7 @@ registry    finds the module of a command
 output      prints: data to standard output, notes and errors to standard error
 parameters  declares options and arguments, and reads their values
 options     options that several commands share
-login       how commands with --bootstrap connect and sign in
+login       how commands with --bootstrap connect and sign in; `registry_login` for --registry
 defaults    option values from config files and environment variables
 
 A command is in the file with its name, or in the one that `registry.MODULES` names. These commands
@@ -17,7 +17,8 @@ chaos_run   chaos run, ls and show
 top_web     top --web
 grep        the progress of consume --grep
 
-The remaining files help several commands: `records` for produce and consume, `kafka` for requests
-to a broker, `suggest` and `elsewhere` for corrections of wrong command lines, `ahead` for a fast
-start of `up`, `scenario` and `scenario_steps` for chaos run, `verdict` for commands with a load.
+The remaining files help several commands: `records` and `schema_records` for produce and consume,
+`kafka` for requests to a broker, `suggest` and `elsewhere` for corrections of wrong command lines,
+`ahead` for a fast start of `up`, `scenario` and `scenario_steps` for chaos run, `verdict` for
+commands with a load.
 """

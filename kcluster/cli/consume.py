@@ -9,13 +9,14 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from functools import partial
 
 import typer
 
-from kcluster.cli import output, records, waiting
+from kcluster.cli import login, output, records, waiting
 from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted, where
-from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName
+from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, Decodes, RegistryUrl
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
@@ -106,12 +107,17 @@ def consume(
         " end of open ones. read_uncommitted: print all records.",
         Isolation.READ_UNCOMMITTED,
     ),
+    decode: Decodes = True,
+    registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
 ) -> None:
     """Read records from topics.
 
     With -g, offsets are committed after the records have been printed, so each record is printed
     at least once by a member of the group.
+
+    With a schema registry, values of Avro, JSON Schema and Protobuf are printed as JSON. The
+    options -f and --grep use the stored bytes.
 
     \b
     kcluster consume orders --from start -e
@@ -135,15 +141,18 @@ def consume(
 
     _check_grep(text, group, f"kcluster consume {' '.join(topics)}{at}", ignores_case=ignores_case)
     grep = None if text is None else Grep(text, ignores_case=ignores_case)
-    parts = None if template is None else records.format_of(template)
+    is_json = output_format is Output.JSONL
+    line: Callable[[Consumed], bytes] = json_line if is_json else _value_line
+    if template is not None:
+        line = partial(records.formatted, records.format_of(template))
+    elif decode and (client := login.registry(cluster, bootstrap, registry)) is not None:
+        from kcluster.cli.schema_records import Decoder
+
+        decoder = Decoder(client)
+        line = decoder.json_line if is_json else decoder.text
 
     def write(taken: list[Consumed]) -> None:
-        if parts is not None:
-            output.raw(b"".join(records.formatted(parts, each) for each in taken))
-        elif output_format is Output.JSONL:
-            output.raw(b"".join(map(json_line, taken)))
-        else:
-            output.raw(b"".join((each.record.value or b"") + b"\n" for each in taken))
+        output.raw(b"".join(map(line, taken)))
 
     reading = _Reading(
         topics, position, at, write, count, rate, exits_at_end=exit_at_end,
@@ -164,6 +173,10 @@ def consume(
         except KeyboardInterrupt:
             reading.report()
             raise
+
+
+def _value_line(consumed: Consumed) -> bytes:
+    return (consumed.record.value or b"") + b"\n"
 
 
 def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:

@@ -75,7 +75,7 @@ def _parsed(file: Path) -> dict[str, Any]:
     import re
     import tomllib
 
-    from kcluster.cli import encodings
+    from kcluster.files import encodings
 
     try:
         content = Path(file).read_bytes()

@@ -3,8 +3,9 @@
     {"key": "user-7", "value": {"page": "/"}, "headers": {"source": "web"}}
 
 `produce` accepts every line that `consume` writes, and writes the same record; its `topic` and
-`offset` are ignored. Lines with missing or unknown fields are refused. A missing `value` is an
-error and not a tombstone, which needs `"value": null`.
+`offset` are ignored, and so are `decoded` and `key_decoded` unless a schema is named. Lines with
+missing or unknown fields are refused. A missing `value` is an error and not a tombstone, which
+needs `"value": null`.
 """
 
 from __future__ import annotations
@@ -19,8 +20,8 @@ from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
-from kcluster.cli.encodings import odd_character
 from kcluster.errors import UsageError
+from kcluster.files.encodings import odd_character
 from kcluster.wire.records import Header
 
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'
@@ -36,6 +37,9 @@ class Input(NamedTuple):
     headers: Sequence[Header] = ()
     partition: int | None = None
     timestamp_ms: int | None = None
+    decoded: bytes = b""
+    key_decoded: bytes = b""
+    """The JSON of the fields with these names, if the line has them."""
 
 
 NOT_GIVEN: Final = msgspec.Raw(b"")
@@ -61,6 +65,8 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
     """Used instead of `headers` when a name occurs twice or a value is not text."""
     topic: str | None = None
     offset: int | None = None
+    decoded: msgspec.Raw = NOT_GIVEN
+    key_decoded: msgspec.Raw = NOT_GIVEN
 
 
 FIELDS: Final = tuple(_Line.__struct_fields__)
@@ -84,6 +90,8 @@ def parsed(line: bytes, number: int) -> Input:
             _headers(found),
             found.partition,
             None if found.timestamp == -1 else found.timestamp,
+            bytes(found.decoded) if found.decoded else b"",
+            bytes(found.key_decoded) if found.key_decoded else b"",
         )
     except msgspec.ValidationError as problem:
         raise _refusal(number, _plain(str(problem), line)) from None

@@ -1,5 +1,6 @@
 """How a command connects to brokers: with the options --tls, --ca, --user, --password-file and
---client-config, which each command with --bootstrap has.
+--client-config, which each command with --bootstrap has. Each command with --registry also has the
+options --registry-..., for its schema registry.
 
 Their callbacks store the values here, since one process runs one command. A saved name, as in
 `-c prod`, stands for an address together with such values.
@@ -7,9 +8,10 @@ Their callbacks store the values here, since one process runs one command. A sav
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import typer
 
@@ -19,15 +21,21 @@ from kcluster.errors import EXIT_USAGE, UsageError
 
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
+    from kcluster.registry.client import RegistryClient
+
+REGISTRY_URL: Final = "schema.registry.url"
 
 _given: dict[str, Any] = {}
 """The values of the options below that this command line has."""
+_given_for_registry: dict[str, Any] = {}
 
 
 def _note(param: typer.CallbackParam, value: Any) -> None:
-    _given.pop(str(param.name), None)
+    _settings.cache_clear()
+    given = _given_for_registry if str(param.name).startswith("registry") else _given
+    given.pop(str(param.name), None)
     if value:
-        _given[str(param.name)] = value
+        given[str(param.name)] = value
 
 
 def address(context: typer.Context, bootstrap: str | None) -> str | None:
@@ -64,6 +72,20 @@ def options(
     """Declares the options."""
 
 
+def registry_options(
+    registry_ca: str | None = option(
+        "--registry-ca FILE", "Certificates to trust for the registry, as PEM.", callback=_note
+    ),
+    registry_user: str | None = option(
+        "--registry-user NAME", "Sign in to the registry as this user.", callback=_note
+    ),
+    registry_password_file: str | None = option(
+        "--registry-password-file FILE", "File with the password of that user.", callback=_note
+    ),
+) -> None:
+    """Declares the options."""
+
+
 def target(cluster: str, bootstrap: str | None) -> Target:
     """The brokers at `bootstrap`, or those of `cluster` if that is None, with the given options.
 
@@ -71,9 +93,38 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     return _target(cluster, bootstrap, _values(cluster))
 
 
-def external(cluster: str, bootstrap: str | None, save_as: str | None) -> tuple[str, Target | None]:
+def is_local(cluster: str, bootstrap: str | None) -> bool:
+    """Whether the command is for `cluster` of this machine."""
+    return bootstrap is None and ("client_config" not in _given or command_hints.is_local())
+
+
+def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient | None:
+    """The schema registry at `url`, which is the value of --registry; else the one of the saved
+    name, the properties file or the local cluster. Without one, nothing is imported for it."""
+    given, file = _registry_values(cluster, url), _values(cluster).get("client_config", "")
+    settings = _settings(file) if file else {}
+    if "registry" in given or settings.get(REGISTRY_URL, "").strip():
+        from kcluster.cli.registry_login import named
+
+        return named(given, settings, file)
+    from kcluster.supervisor_client.find import running_cluster
+
+    if is_local(cluster, bootstrap) and (url := running_cluster(cluster).registry_url):
+        from kcluster.cli.registry_login import of_cluster
+
+        return of_cluster(cluster, url, given)
+    if given:
+        what = f"--{next(iter(given)).replace('_', '-')} needs --registry"
+        raise UsageError(what, "no schema registry is known", "--registry URL", EXIT_USAGE)
+    return None
+
+
+def external(
+    cluster: str, bootstrap: str | None, save_as: str | None, url: str | None = None
+) -> tuple[str, Target | None]:
     """For commands that show a local cluster in more detail than any other: what to call the
-    cluster, and its `target` unless it is the local one. `save_as` is the value of --save."""
+    cluster, and its `target` unless it is the local one. `save_as` is the value of --save, and
+    `url` that of --registry."""
     if bootstrap is None and command_hints.is_local():
         if _given or save_as is not None:
             name = next(iter(_given), "save").replace("_", "-")
@@ -82,7 +133,7 @@ def external(cluster: str, bootstrap: str | None, save_as: str | None) -> tuple[
         return cluster, None
     to = target(cluster, bootstrap)
     if save_as is not None:
-        _save(save_as, cluster, to)
+        _save(save_as, cluster, to, url)
     return save_as or (cluster if command_hints.is_saved() else str(to.where).split(",")[0]), to
 
 
@@ -94,7 +145,7 @@ def saved_target(name: str) -> Target | None:
     return None if saved is None else _target(name, saved.bootstrap, _saved_values(name))
 
 
-def _save(name: str, cluster: str, to: Target) -> None:
+def _save(name: str, cluster: str, to: Target, url: str | None) -> None:
     """Save the address and the options under a name, if they let us connect."""
     import msgspec
 
@@ -106,8 +157,17 @@ def _save(name: str, cluster: str, to: Target) -> None:
         why = "it is that of a cluster of this machine, or the default one"
         raise UsageError(f"the name {name} is taken", why, "kcluster ls", EXIT_USAGE)
     to.reach().close()
-    values = _values(cluster)
-    for key in values.keys() & {"ca", "password_file", "client_config"}:
+    values = _values(cluster) | _registry_values(cluster, url)
+    if "registry" in values:
+        from kcluster.registry.client import split_url
+
+        values["registry"], user, password = split_url(values["registry"])
+        if user or password:
+            output.note(
+                "the sign-in in the URL of the registry is not saved; --registry-user and"
+                " --registry-password-file are"
+            )
+    for key in [key for key in values if key.endswith(("ca", "password_file", "client_config"))]:
         if not (path := Path(values[key]).expanduser().absolute()).is_file():
             why = f"a saved name remembers where a file is, and {values[key]} is no regular file"
             raise UsageError(f"--{key.replace('_', '-')} cannot be saved", why, "", EXIT_USAGE)
@@ -130,14 +190,35 @@ def _values(cluster: str) -> dict[str, Any]:
     return saved | _given
 
 
-def _saved_values(name: str) -> dict[str, Any]:
+def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
+    """The same for the registry. A saved sign-in is only for the saved registry."""
+    if url is not None:
+        return {"registry": url, **_given_for_registry}
+    is_saved = command_hints.is_saved() and "client_config" not in _given
+    saved = _saved_values(cluster, of_registry=True) if is_saved else {}
+    if "registry_user" in _given_for_registry:
+        saved.pop("registry_password_file", None)
+    return saved | _given_for_registry
+
+
+def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
     import msgspec
 
     from kcluster.supervisor_client.saved import read_saved
 
     values: dict[str, Any] = msgspec.to_builtins(read_saved(name))
     del values["bootstrap"]
-    return values
+    return {key: each for key, each in values.items() if key.startswith("registry") == of_registry}
+
+
+@functools.cache
+def _settings(file: str) -> dict[str, str]:
+    """The settings of a properties file. It is read once, because it may be a pipe."""
+    from kcluster.cli import waiting
+    from kcluster.client import properties
+
+    with waiting.shown():
+        return properties.settings(Path(file))
 
 
 def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
@@ -185,9 +266,9 @@ def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) ->
         )
     file = given["client_config"]
     with waiting.shown():
-        address, security = properties.read(Path(file))
+        security = properties.security(_settings(file), str(Path(file)))
     if bootstrap is None and command_hints.target()[:1] != ("-c",):
-        bootstrap = address or _local(cluster, file)
+        bootstrap = _settings(file).get(properties.BOOTSTRAP) or _local(cluster, file)
     if bootstrap is None:
         return Target(cluster=cluster, security=security)
     return Target(bootstrap, security=security)

@@ -30,6 +30,15 @@ Bootstrap = Annotated[
 """With a saved name as -c, its value is the address of that cluster. A command has to declare it
 after `ClusterName`."""
 
+RegistryUrl = Annotated[
+    str | None, shared("--registry URL", "URL of any schema registry, instead of the cluster's.")
+]
+
+Decodes = Annotated[
+    bool,
+    shared("--decode/--no-decode", "Whether keys and values with a schema are shown as JSON."),
+]
+
 SaveAs = Annotated[
     str | None,
     shared("--save NAME", "Remember the address and how to sign in, so that -c NAME means them."),

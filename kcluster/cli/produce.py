@@ -10,16 +10,24 @@ from contextlib import closing, nullcontext
 
 import typer
 
-from kcluster.cli import encodings, output, records
+from kcluster.cli import output, records
 from kcluster.cli.jsonl import Input, parsed
 from kcluster.cli.kafka import where
 from kcluster.cli.numbers import milliseconds
-from kcluster.cli.options import DEFAULT_CLUSTER, Acks, AcksOption, Bootstrap, ClusterName
+from kcluster.cli.options import (
+    DEFAULT_CLUSTER,
+    Acks,
+    AcksOption,
+    Bootstrap,
+    ClusterName,
+    RegistryUrl,
+)
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.sender import Sender
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, UsageError
+from kcluster.files import encodings
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
 
@@ -109,6 +117,17 @@ def produce(
         "The cluster aborts a transaction that stays open for longer.",
         "15m",
     ),
+    schema: str | None = option(
+        "--schema SUBJECT|FILE",
+        "Encode each value, which is JSON, with the latest schema of this subject, or with this"
+        " file, which is registered as TOPIC-value.",
+    ),
+    key_schema: str | None = option("--key-schema SUBJECT|FILE", "The same for keys."),
+    message: str | None = option(
+        "--message NAME", "Protobuf message type of the values, instead of the first one."
+    ),
+    key_message: str | None = option("--key-message NAME", "The same for keys."),
+    registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
 ) -> None:
     """Write records to a topic.
@@ -119,6 +138,7 @@ def produce(
     kcluster produce orders hello -k greeting
     kcluster produce orders --rate 100 < lines.txt
     kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl
+    kcluster produce orders --schema orders-value.avsc < orders.jsonl
     kcluster produce accounts -K : --transaction transfer
     """
     at = where(cluster, bootstrap)
@@ -126,7 +146,7 @@ def produce(
     headers = _headers(header or [])
     reader = encodings.LineReader(
         encodings.codec_named(encoding),
-        is_json=input_format is InputFormat.JSONL,
+        is_json=input_format is InputFormat.JSONL or schema is not None,
         source=f"kcluster produce {topic}{at}",
     )
     is_typed = value is None and sys.stdin is not None and sys.stdin.isatty()
@@ -143,6 +163,15 @@ def produce(
         transactional_id=transaction,
         transaction_timeout_ms=_timeout_ms("--transaction-timeout", transaction_timeout),
     )
+    key_bytes = None if key is None else os.fsencode(key)
+    parse = _parser(input_format, delimiter)
+    schemas = {"key": (key_schema, key_message), "value": (schema, message)}
+    if any(each != (None, None) for each in schemas.values()):
+        from kcluster.cli.registry_login import required
+        from kcluster.cli.schema_records import encoding_parser
+
+        with required(cluster, bootstrap, registry) as client:
+            parse, key_bytes = encoding_parser(client, topic, schemas, parse, key_bytes), None
     with (
         records.reach(cluster, bootstrap) as transport,
         # Its background thread must not use the transport while that is closed.
@@ -164,8 +193,6 @@ def produce(
                 if reader.problem is not None:
                     raise reader.problem
 
-        key_bytes = None if key is None else os.fsencode(key)
-        parse = _parser(input_format, delimiter)
         try:
             with nullcontext() if transaction is None else sender.in_transaction(aborts=abort):
                 if transaction is not None and is_typed:

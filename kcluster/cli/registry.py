@@ -46,7 +46,8 @@ def commands(name: str = "") -> Any:
     wanted = [name] if name in COMMANDS else COMMANDS
     for module in dict.fromkeys(MODULES.get(each, each) for each in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.{module}").app)
-    return parameters.make(app, {"bootstrap": login.options, "second": login.options, "": _common})
+    additions = {"bootstrap": login.options, "second": login.options}
+    return parameters.make(app, {**additions, "registry": login.registry_options, "": _common})
 
 
 def _choose_quiet(value: bool) -> None:

@@ -23,10 +23,10 @@ from typing import Final
 
 import msgspec
 
-from kcluster.cli.encodings import decoded
 from kcluster.cli.numbers import milliseconds
 from kcluster.cli.options import parse_partition
 from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.files.encodings import decoded
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 

@@ -109,7 +109,7 @@ class Access:
         """Raises UsageError when a certificate or key cannot be read."""
         self._security = security
         self._mechanism = security.mechanism
-        self._context = _context(security) if security.is_encrypted else None
+        self._context = tls_context(security) if security.is_encrypted else None
         if self._context is not None:
             self._context.sslsocket_class = TlsSocket
 
@@ -136,7 +136,7 @@ class Access:
             return None
         mechanism, token = self._mechanism or WITH_PASSWORD[0], ""
         if mechanism == OAUTHBEARER:
-            token = _text(given.token_file, "the token").strip()
+            token = file_text(given.token_file, "the token").strip()
             if not token.isascii():
                 what = f"cannot read the token in {given.token_file}"
                 raise UsageError(what, "it is not text in ASCII", "", 2)
@@ -164,7 +164,7 @@ def not_accepted(address: tuple[str, int], error: Exception, user: str) -> Authe
         return AuthenticationFailed(what, str(error), hint if is_plain else "")
     if isinstance(error, UsageError):
         return AuthenticationFailed(error.what, error.why, error.hint)
-    why, hint = _why(error), ""
+    why, hint = tls_problem(error), ""
     if why == UNKNOWN_CA:
         hint = "--ca FILE, or ssl.truststore.location in a properties file"
     elif isinstance(error, ssl.SSLCertVerificationError):
@@ -172,7 +172,7 @@ def not_accepted(address: tuple[str, int], error: Exception, user: str) -> Authe
     return AuthenticationFailed(f"{at} cannot be used with TLS", why, hint)
 
 
-def _why(error: Exception) -> str:
+def tls_problem(error: Exception) -> str:
     match error:
         case ssl.SSLCertVerificationError(verify_code=code) if code in OTHER_HOST:
             return f"its certificate is for another host: {error.verify_message.rstrip('.')}"
@@ -195,7 +195,7 @@ _NO_TLS: Final = (
 # --- certificates -----------------------------------------------------------------------------
 
 
-def _context(security: ClientSecurity) -> ssl.SSLContext:
+def tls_context(security: ClientSecurity) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     if security.tls_version:
@@ -207,7 +207,7 @@ def _context(security: ClientSecurity) -> ssl.SSLContext:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if security.ca:
-        trusted = key_stores.pem(_text(security.ca, "the CA certificates"))
+        trusted = key_stores.pem(file_text(security.ca, "the CA certificates"))
         try:
             context.load_verify_locations(cadata=trusted)
         except (ssl.SSLError, ValueError) as error:
@@ -229,7 +229,7 @@ def _load_key(context: ssl.SSLContext, security: ClientSecurity) -> None:
             return
         # Python loads keys from files only. Only the owner can read this one.
         with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
-            file.write(key_stores.pem(_text(given, "the client certificate")))
+            file.write(key_stores.pem(file_text(given, "the client certificate")))
             file.flush()
             context.load_cert_chain(file.name, password=password)
     except (OSError, ValueError) as error:
@@ -240,7 +240,7 @@ def _no_password() -> str:
     raise ValueError("the private key is encrypted, and there is no password for it")
 
 
-def _text(given: str, what: str) -> str:
+def file_text(given: str, what: str) -> str:
     """The text of a file, or `given` itself if it is PEM."""
     if PEM in given:
         return given

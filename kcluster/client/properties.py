@@ -46,8 +46,9 @@ FOLLOWED: Final = frozenset({
 HARMLESS: Final = re.compile(
     r"sasl\.(kerberos\.|login\.(refresh|retry|connect|read)\.|oauthbearer\.(clock|expected|jwks"
     r"|scope\.claim|sub\.claim)).*|ssl\.secure\.random\.implementation"
+    r"|schema\.registry\.(url|ssl\..*)|(schema\.registry\.)?basic\.auth\..*"
 )
-"""These only matter for Kerberos, in brokers, or inside Java."""
+"""These only matter for Kerberos, in brokers, inside Java, or for a schema registry."""
 
 ACCEPTED: Final = {
     "config.providers": "",

@@ -7,7 +7,7 @@ other bytes are in the field `value_base64`. Both can be converted back to the s
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -30,8 +30,9 @@ def header_list(headers: Sequence[tuple[str, bytes | None]]) -> list[dict[str, s
     return [{"name": name, **content_field("value", value)} for name, value in headers]
 
 
-def json_line(consumed: Consumed) -> bytes:
-    """A record as a line of JSON, as `kcluster consume -o jsonl` prints it."""
+def json_line(consumed: Consumed, more: Mapping[str, Any] | None = None) -> bytes:
+    """A record as a line of JSON, as `kcluster consume -o jsonl` prints it. `more` has further
+    fields."""
     record = consumed.record
     line: dict[str, Any] = {
         "topic": consumed.tp.topic,
@@ -41,6 +42,8 @@ def json_line(consumed: Consumed) -> bytes:
         **content_field("key", record.key),
         **content_field("value", record.value),
     }
+    if more:
+        line.update(more)
     if record.headers:
         line["headers"] = {
             name: None if value is None else value.decode("utf-8", "replace")

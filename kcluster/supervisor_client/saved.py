@@ -21,6 +21,10 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
     user: str = ""
     password_file: str = ""
     client_config: str = ""
+    registry: str = ""
+    registry_ca: str = ""
+    registry_user: str = ""
+    registry_password_file: str = ""
 
 
 def read_saved(name: str) -> SavedCluster | None:

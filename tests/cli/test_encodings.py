@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import defaults, encodings
-from kcluster.cli.encodings import BINARY, LineReader
+from kcluster.cli import defaults
 from kcluster.errors import UsageError
+from kcluster.files import encodings
+from kcluster.files.encodings import BINARY, LineReader
 
 TEXT = "naïve\tcafé\nzweite Zeile\n\nlast"
 LINES = [line.encode() for line in TEXT.split("\n")]

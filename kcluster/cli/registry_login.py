@@ -1,0 +1,86 @@
+"""How a command signs in to a schema registry.
+
+The registry of a local cluster has the users of its brokers. Any other registry only gets a
+password that was given for it: in its URL, by the options --registry-..., or in the properties file
+that also has its URL.
+
+Source of the properties: Confluent's SchemaRegistryClientConfig.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from kcluster.cli import login
+from kcluster.client import properties
+from kcluster.client.local_user import local_login
+from kcluster.client.security import ClientSecurity
+from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.registry.client import RegistryClient, split_url
+from kcluster.supervisor_client.passwords import given_password
+
+PREFIX: Final = "schema.registry."
+
+
+def required(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
+    """As `login.registry`, but raises UsageError when there is no registry."""
+    client = login.registry(cluster, bootstrap, url)
+    if client is not None:
+        return client
+    if login.is_local(cluster, bootstrap):
+        why = "it was started without --schema-registry; for another registry, use --registry URL"
+        hint = "kcluster down && kcluster up --schema-registry"
+        raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
+    why = "brokers do not know the address of a registry"
+    raise UsageError("no schema registry is named", why, "--registry URL", EXIT_USAGE)
+
+
+def of_cluster(cluster: str, url: str, given: Mapping[str, Any]) -> RegistryClient:
+    """The registry of a local cluster. `given` has the values of the options --registry-..."""
+    security = login.target(cluster, None).security or local_login(cluster)[1]
+    assert isinstance(security, ClientSecurity)
+    return RegistryClient(url, _with_options(security, given))
+
+
+def named(given: Mapping[str, Any], settings: Mapping[str, str], file: str) -> RegistryClient:
+    """The registry that `given` names, or else the `settings` of the properties file."""
+    own = settings.get(login.REGISTRY_URL, "").strip()
+    url = given.get("registry") or own
+    is_for_it = not own or split_url(own)[0] == split_url(url)[0]
+    security = _from_file(settings, file) if is_for_it else ClientSecurity()
+    if "registry" in given and split_url(url)[2]:
+        security = replace(security, user="", password="", mechanism="")
+    return RegistryClient(url, _with_options(security, given))
+
+
+def _with_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientSecurity:
+    security = replace(security, ca=given.get("registry_ca", security.ca))
+    user, file = given.get("registry_user"), given.get("registry_password_file")
+    if user and file:
+        password = given_password(Path(file))
+        return replace(security, user=user, password=password, mechanism="", token_file="")
+    if user or file:
+        what = "--registry-user and --registry-password-file need each other"
+        raise UsageError(what, "signing in needs a user and a password", "", EXIT_USAGE)
+    return security
+
+
+def _from_file(settings: Mapping[str, str], file: str) -> ClientSecurity:
+    own = {name: value for name, value in settings.items() if name.startswith("basic.auth.")}
+    own |= {n.removeprefix(PREFIX): v for n, v in settings.items() if n.startswith(PREFIX)}
+    tls = {name: value for name, value in own.items() if name.startswith("ssl.")}
+    security = properties.security({"security.protocol": "SSL", **tls}, file)
+    source = own.get("basic.auth.credentials.source", "").strip().upper()
+    if source == "SASL_INHERIT":
+        kafka = properties.security(settings, file)
+        return replace(security, user=kafka.user, password=kafka.password)
+    user, _, password = own.get("basic.auth.user.info", "").strip().partition(":")
+    if source == "URL" or not (user or password):
+        return security
+    if not (user and password):
+        what = f"{file}: basic.auth.user.info cannot be followed"
+        raise UsageError(what, "it has to be USER:PASSWORD", "", EXIT_USAGE)
+    return replace(security, user=user, password=password)

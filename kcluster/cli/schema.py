@@ -1,0 +1,237 @@
+"""`kcluster schema ...`: list, show, register and check the schemas of a registry."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from kcluster.cli import output, registry_login
+from kcluster.cli.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    RegistryUrl,
+)
+from kcluster.cli.parameters import argument, option, shared
+from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
+from kcluster.model import printable
+from kcluster.registry.client import Entry, Refused, RegistryClient
+from kcluster.registry.errors import Code
+from kcluster.registry.schema_files import Checked, SchemaFiles
+from kcluster.schemas.schema import SchemaType
+
+app = typer.Typer(
+    name="schema",
+    help="""List, show, register and check schemas.
+
+The commands use the registry of a cluster that was started with --schema-registry, or any other
+registry with --registry URL.
+""",
+    no_args_is_help=True,
+)
+
+Subject = Annotated[
+    str | None, shared("--subject NAME", "Subject of the file, instead of the name of the file.")
+]
+Type = Annotated[
+    SchemaType | None, shared("--type", "Type of the schemas, instead of the ending of the file.")
+]
+FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
+
+
+@app.command()
+def ls(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """List the subjects, each with its latest version.
+
+    \b
+    kcluster schema ls
+    kcluster schema ls --registry https://registry.example.com -o json
+    """
+    with registry_login.required(cluster, bootstrap, registry) as client:
+        entries = client.latest()
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "subjects": [_fields(each) for each in entries]})
+    elif entries:
+        rows = [
+            [
+                *(each.subject, each.type.value, each.version, each.id),
+                [reference.subject for reference in each.references or ()],
+            ]
+            for each in entries
+        ]
+        columns = ["SUBJECT", "TYPE", "VERSION", "ID", "REFERENCES"]
+        output.table(columns, rows, numbers=["VERSION", "ID"])
+    else:
+        output.note("no subjects; add one with kcluster schema register orders-value.avsc")
+
+
+@app.command()
+def show(
+    subject: str | None = argument("[SUBJECT]", "Subject, such as orders-value.", default=None),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    version: int | None = option("--version N", "Show this version, not the latest one.", min=1),
+    id: int | None = option("--id N", "Show the schema with this id, without a subject.", min=1),
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Print the text of a schema.
+
+    Its version, id and references go to standard error, so that the text can be saved as a file.
+
+    \b
+    kcluster schema show orders-value
+    kcluster schema show orders-value --version 1 > orders-value.avsc
+    """
+    if (subject, version) != (None, None) if id is not None else not subject:
+        why = "it needs either a subject, which may have a --version, or an --id"
+        raise UsageError("the schema is not clear", why, "kcluster schema ls", EXIT_USAGE)
+    more: dict[str, Any] = {}
+    with registry_login.required(cluster, bootstrap, registry) as client:
+        if subject:
+            entry = find_version(client, subject, version)
+            more = {"versions": client.versions(subject), "compatibility": client.level(subject)}
+        else:
+            entry = msgspec.structs.replace(client.by_id(id or 0), id=id)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, **_fields(entry), **more, "text": entry.schema})
+        return
+    about = f"{entry.type}, id {entry.id}"
+    if more:
+        about = f"{subject}, version {entry.version}: {about}, {more['compatibility']}"
+    output.note(printable(about))
+    for each in entry.references or ():
+        output.note(printable(f"refers to {each.name}: {each.subject}, version {each.version}"))
+    text = entry.schema
+    if entry.type is not SchemaType.PROTOBUF:
+        with contextlib.suppress(ValueError, RecursionError):
+            text = msgspec.json.format(text)
+    lines = text.rstrip().split("\n")
+    output.data("\n".join(map(printable, lines) if sys.stdout.isatty() else lines))
+
+
+@app.command()
+def register(
+    files: list[Path] = argument("FILE...", FILES),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    subject: Subject = None,
+    kind: Type = None,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Register schemas, after the files to which they refer.
+
+    The file orders-value.avsc has the subject orders-value. A schema that its subject has already
+    gets no new version.
+
+    \b
+    kcluster schema register orders-value.avsc
+    kcluster schema register order.proto --subject orders-value
+    """
+    rows = []
+    with registry_login.required(cluster, bootstrap, registry) as client:
+        for each in _files(client, files, subject, kind).register():
+            rows.append({**each._asdict(), "path": printable(str(each.path))})
+            if output_format is not Format.JSON:
+                state = "registered as" if each.is_new else "is already"
+                text = f"{each.path}: {state} version {each.version} of {each.subject}"
+                output.data(printable(f"{text}, id {each.id}"))
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "files": rows})
+
+
+@app.command()
+def check(
+    files: list[Path] = argument("FILE...", FILES),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    subject: Subject = None,
+    kind: Type = None,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Check whether schemas are compatible with their subjects, and register nothing.
+
+    The command names each incompatibility, and exits with 1 if there is one.
+
+    \b
+    kcluster schema check orders-value.avsc
+    kcluster schema check schemas/ --registry https://registry.example.com
+    """
+    with registry_login.required(cluster, bootstrap, registry) as client:
+        results = list(_files(client, files, subject, kind).check())
+    is_compatible = not any(each.incompatibilities for each in results)
+    if output_format is Format.JSON:
+        rows = [{**each._asdict(), "path": printable(str(each.path))} for each in results]
+        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows})
+    else:
+        for each in results:
+            output.data("\n".join(map(printable, _verdict(each))))
+    if not is_compatible:
+        raise typer.Exit(1)
+
+
+def _verdict(result: Checked) -> Iterator[str]:
+    if result.incompatibilities:
+        yield f"✗ {result.path} is not compatible with {result.subject}"
+        yield from (f"  {why}" for why in result.incompatibilities)
+    elif result.is_first:
+        yield f"✓ {result.path} would be the first version of {result.subject}"
+    elif result.version is not None:
+        yield f"✓ {result.path} is version {result.version} of {result.subject}"
+    else:
+        yield f"✓ {result.path} is compatible with {result.subject}"
+
+
+def _files(
+    client: RegistryClient, paths: list[Path], subject: str | None, kind: SchemaType | None
+) -> SchemaFiles:
+    if subject is not None and (not subject or len(paths) > 1 or paths[0].is_dir()):
+        why = "it needs a name, and exactly one file"
+        raise UsageError("--subject cannot be used here", why, "", EXIT_USAGE)
+    return SchemaFiles(client, paths, subject, kind)
+
+
+def _fields(entry: Entry) -> dict[str, Any]:
+    return {
+        "subject": entry.subject,
+        "version": entry.version,
+        "id": entry.id,
+        "type": entry.type,
+        "references": entry.references or (),
+    }
+
+
+def find_version(client: RegistryClient, subject: str, version: int | None = None) -> Entry:
+    """Raises UsageError, which names similar subjects or the existing versions."""
+    from kcluster.cli.records import near
+
+    try:
+        return client.version(subject, version)
+    except Refused as refusal:
+        if refusal.code == Code.NO_VERSION and version is not None:
+            what = f"subject {subject} has no version {version}"
+            why = f"its versions are {', '.join(map(str, client.versions(subject)))}"
+            hint = f"kcluster schema show {shlex.quote(subject)}"
+        elif refusal.code == Code.NO_SUBJECT:
+            similar = ", ".join(near(subject, client.subjects()))
+            what, hint = f"there is no subject {subject}", "kcluster schema ls"
+            why = similar and f"similar names: {similar}"
+        else:
+            raise
+    raise UsageError(printable(what), printable(why), hint, EXIT_UNKNOWN)

@@ -1,0 +1,147 @@
+"""Keys and values with schemas, as `consume` prints them and `produce --schema` writes them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from kcluster.cli import output
+from kcluster.client_core.places import Consumed
+from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.files.record_json import json_line
+from kcluster.model import printable
+from kcluster.registry import values
+from kcluster.registry.client import RegistryClient
+from kcluster.schemas.schema import InvalidValue, SchemaType
+
+if TYPE_CHECKING:
+    from kcluster.cli.jsonl import Input
+    from kcluster.cli.produce import Parse
+
+
+class Decoder:
+    """Makes the lines of `consume`. It prints one note, about the first key or value that
+    names a schema and cannot be decoded."""
+
+    def __init__(self, client: RegistryClient) -> None:
+        self._values = values.Values(client)
+        self._has_noted = False
+
+    def text(self, consumed: Consumed) -> bytes:
+        return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
+
+    def json_line(self, consumed: Consumed) -> bytes:
+        more = {
+            name: msgspec.Raw(found)
+            for name, is_key in (("key_decoded", True), ("decoded", False))
+            if (found := self._json(consumed, is_key=is_key))
+        }
+        return json_line(consumed, more)
+
+    def _json(self, consumed: Consumed, *, is_key: bool) -> bytes | None:
+        record = consumed.record
+        content = record.key if is_key else record.value
+        try:
+            decoded = self._values.decode(content, record.headers, is_key=is_key)
+        except values.Undecodable as problem:
+            if not self._has_noted:
+                self._has_noted = True
+                output.note(
+                    f"the {'key' if is_key else 'value'} at offset {record.offset} of {consumed.tp}"
+                    f" is printed as it is stored, and so are others like it: {problem}"
+                )
+            return None
+        return None if decoded is None else decoded.json()
+
+
+def encoding_parser(
+    client: RegistryClient,
+    topic: str,
+    schemas: Mapping[str, tuple[str | None, str | None]],
+    parse: Parse,
+    key: bytes | None,
+) -> Parse:
+    """A parser that encodes the records of `parse`, and skips empty lines. `schemas` has the schema
+    and the message type for "key" and for "value". `key` is that of every record."""
+    for part, (name, message) in schemas.items():
+        if not name and (name, message) != (None, None):
+            option = "--key-schema" if part == "key" else "--schema"
+            raise UsageError(f"{option} needs a subject or a file", "", "", EXIT_USAGE)
+    encoders = [
+        _Encoder(client, topic, part, name, message or "")
+        for part, (name, message) in schemas.items()
+        if name
+    ]
+
+    def encoded(line: bytes, number: int) -> Input | None:
+        record = parse(line, number) if line.strip() else None
+        if record is None:
+            return None
+        if key is not None:
+            record = record._replace(key=key, key_decoded=b"")
+        for encoder in encoders:
+            record = encoder.record(record)
+        return record
+
+    return encoded
+
+
+class _Encoder:
+    """Encodes the keys or the values of `produce`."""
+
+    def __init__(
+        self, client: RegistryClient, topic: str, part: str, name: str, message: str
+    ) -> None:
+        """`part` is "key" or "value". `name` is a subject, or a file, which is registered under the
+        subject of this part of the topic. `message` is a message type of Protobuf, or empty."""
+        from kcluster.cli.schema import find_version
+        from kcluster.registry.schema_files import ENDINGS, SchemaFiles
+
+        self._part, self._name, self._message = part, name, message
+        path, version = Path(name), None
+        # The subject of a Protobuf file that others import often has the ending, too.
+        if path.suffix.lower() in ENDINGS and (
+            os.path.lexists(name) or name not in client.subjects()
+        ):
+            for each in SchemaFiles(client, [path], f"{topic}-{part}").register():
+                if each.is_new:
+                    text = f"{each.path} is registered as version {each.version} of {each.subject}"
+                    output.note(printable(text))
+                name, version = each.subject, each.version
+        entry = find_version(client, name, version)
+        if message and entry.type is not SchemaType.PROTOBUF:
+            why = f"only Protobuf has message types, and the type of {name} is {entry.type}"
+            raise UsageError(f"there is no message type {message}", why, "", EXIT_USAGE)
+        self._id = entry.id or 0
+        self._schema, _ = client.parsed(entry)
+
+    def record(self, record: Input) -> Input:
+        """The record with its key or value encoded. Raises UsageError, which names the line."""
+        is_key = self._part == "key"
+        content = (record.key_decoded or record.key) if is_key else (record.decoded or record.value)
+        if content is None:
+            return record
+        encoded = self._encoded(content, f"the {self._part} of line {record.number}")
+        # Deserializers would prefer the schema in this header.
+        stale = values.KEY_HEADER if is_key else values.VALUE_HEADER
+        record = record._replace(headers=[each for each in record.headers if each[0] != stale])
+        return record._replace(key=encoded) if is_key else record._replace(value=encoded)
+
+    def _encoded(self, content: bytes, place: str) -> bytes:
+        """`content` is JSON, or a string without its quotes. `place` names it in errors."""
+        try:
+            return values.encode(self._schema, self._id, json.loads(content), self._message)
+        except InvalidValue as error:
+            what, why = f"{place} does not fit {self._name}", str(error)
+        except (ValueError, RecursionError) as error:
+            what, why = f"{place} is not JSON", str(error).replace("line 1 ", "at ")
+        if content.lstrip()[:1] not in (b"{", b"[", b'"'):
+            with contextlib.suppress(InvalidValue, UnicodeError):
+                return values.encode(self._schema, self._id, content.decode(), self._message)
+        raise UsageError(printable(what), printable(why), "", EXIT_USAGE)

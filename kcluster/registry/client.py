@@ -1,0 +1,308 @@
+"""A client for any registry with the REST interface of Confluent's Schema Registry.
+
+    registry = RegistryClient("https://alice:secret@registry.example.com")
+    registry.version("orders-value").schema
+    registry.request("PUT", "/mode", {"mode": "IMPORT"})
+
+The client keeps one connection open. It follows no redirect, so its password only goes to the
+address that the user has named. No message contains the password.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import re
+import ssl
+import threading
+import time
+from typing import Any, Final, Self, TypeVar
+from urllib.parse import quote, unquote, urlsplit
+
+import msgspec
+
+from kcluster.client import access
+from kcluster.client.local_user import local_login
+from kcluster.client.security import ClientSecurity
+from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, EXIT_USAGE, UsageError
+from kcluster.model import printable
+from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
+from kcluster.supervisor_client.find import running_cluster
+
+TIMEOUT_S: Final = 30.0
+
+ANSWER_BYTES_MAX: Final = 64 << 20
+
+REFERENCED_MAX: Final = 1000
+REFERENCED_BYTES_MAX: Final = 16 << 20
+"""How many schemas, and how much of their text, are fetched for the references of one schema."""
+
+MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
+
+T = TypeVar("T")
+
+
+class Reference(msgspec.Struct, frozen=True):
+    name: str
+    subject: str
+    version: int
+
+
+class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A schema as a registry takes and gives it. Fields that are not known have their defaults."""
+
+    schema: str
+    type: SchemaType = msgspec.field(name="schemaType", default=SchemaType.AVRO)
+    references: tuple[Reference, ...] | None = None
+    subject: str | None = None
+    version: int | None = None
+    id: int | None = None
+
+
+class _Failure(msgspec.Struct):
+    error_code: int
+    message: str | None = None
+
+
+class Refused(UsageError):
+    """The registry has answered with an error. `code` is an `errors.Code`, or an HTTP status."""
+
+    status = 0
+    code = 0
+
+
+class Unreachable(UsageError):
+    """No answer of a registry has arrived."""
+
+
+def split_url(text: str) -> tuple[str, str, str]:
+    """The URL without a sign-in, and the user and the password in it. Of several URLs with commas
+    between them, the first one counts. Raises UsageError for what is no such URL."""
+    scheme, _, rest = re.split(r",\s*(?=https?://)", text.strip())[0].partition("://")
+    # People paste passwords with a slash in them, at which urlsplit would end the host.
+    sign_in, _, place = rest.rpartition("@")
+    url = f"{scheme.lower()}://{place.rstrip('/')}"
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or re.search(r"[^!-~]|[?#]", url):
+        why = "it has to be http://HOST:PORT or https://HOST:PORT, in ASCII; a path may follow"
+        raise UsageError("the URL of the schema registry is not valid", why, "", EXIT_USAGE)
+    user, _, password = sign_in.partition(":")
+    return url, unquote(user), unquote(password)
+
+
+def subject_path(subject: str) -> str:
+    return f"/subjects/{quote(subject, safe='', errors='replace')}"
+
+
+class RegistryClient:
+    """All methods raise `Refused` and `Unreachable`. Several threads may call them."""
+
+    def __init__(
+        self, url: str, security: ClientSecurity | None = None, *, timeout_s: float = TIMEOUT_S
+    ) -> None:
+        """A user or a token in `security` takes the place of a user in the URL. Raises UsageError
+        when the URL is not valid, or a certificate cannot be read."""
+        self.url, user, password = split_url(url)
+        self.timeout_s = timeout_s
+        """How long a request waits for the connection, and for the answer."""
+        given = security or ClientSecurity()
+        self._token_file = given.token_file
+        self._user = (given.user, given.password) if given.signs_in else (user, password)
+        parts = urlsplit(self.url)
+        self._path = parts.path
+        self._lock = threading.Lock()
+        self._connection = (
+            http.client.HTTPSConnection(parts.netloc, context=access.tls_context(given))
+            if parts.scheme == "https"
+            else http.client.HTTPConnection(parts.netloc)
+        )
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._connection.close()
+
+    # --- subjects and schemas
+
+    def subjects(self) -> list[str]:
+        return sorted(self.ask(list[str], "GET", "/subjects"))
+
+    def versions(self, subject: str) -> list[int]:
+        return sorted(self.ask(list[int], "GET", f"{subject_path(subject)}/versions"))
+
+    def version(self, subject: str, version: int | None = None, *, deleted: bool = False) -> Entry:
+        """Without `version`, the latest one. With `deleted`, also a soft-deleted one."""
+        path = f"{subject_path(subject)}/versions/{'latest' if version is None else version}"
+        return self.ask(Entry, "GET", path + "?deleted=true" * deleted)
+
+    def latest(self) -> list[Entry]:
+        """The latest version of each subject."""
+        subjects = self.subjects()
+        try:
+            listed = self.ask(list[Entry], "GET", "/schemas?latestOnly=true")
+        except Refused:
+            listed = []
+        # Some registries lack this route, and others limit the length of its answer.
+        found = {each.subject: each for each in sorted(listed, key=lambda each: each.version or 0)}
+        return [found.get(subject) or self.version(subject) for subject in subjects]
+
+    def by_id(self, id: int | str) -> Entry:
+        """The schema with this id, or with this GUID if it is a text."""
+        return self.ask(Entry, "GET", f"/schemas/{'ids' if isinstance(id, int) else 'guids'}/{id}")
+
+    def level(self, subject: str) -> str:
+        """The level of compatibility of a subject: its own, or else that of the registry."""
+        path = subject_path(subject).replace("subjects", "config", 1)
+        found = self.find(_Level, "GET", f"{path}?defaultToGlobal=true")
+        return (found or self.ask(_Level, "GET", "/config")).level
+
+    def look_up(self, subject: str, entry: Entry) -> Entry | None:
+        """The version of the subject that is the same as `entry`, if there is one."""
+        return self.find(Entry, "POST", subject_path(subject), entry)
+
+    def register(self, subject: str, entry: Entry) -> Entry:
+        """The version of the subject that is the same as `entry`, which is added if necessary."""
+        self.request("POST", f"{subject_path(subject)}/versions", entry)
+        # Registries before Confluent's 8.0 only answer with the id.
+        return self.ask(Entry, "POST", subject_path(subject), entry)
+
+    def parsed(self, entry: Entry) -> tuple[Schema, int]:
+        """The schema with its references, and the length of all their texts. Raises
+        InvalidSchema."""
+        known: dict[tuple[str, int], Schema] = {}
+        size = count = 0
+
+        def read(entry: Entry, chain: tuple[tuple[str, int], ...]) -> Schema:
+            nonlocal size, count
+            size, count = size + len(entry.schema), count + 1
+            if len(chain) > DEPTH_MAX or count > REFERENCED_MAX or size > REFERENCED_BYTES_MAX:
+                raise InvalidSchema("the schema refers to too many other schemas")
+            references = {}
+            for each in entry.references or ():
+                key = each.subject, each.version
+                if key in chain:
+                    raise InvalidSchema(f"the references of {each.subject} form a circle")
+                if key not in known:
+                    known[key] = read(self.version(*key, deleted=True), (*chain, key))
+                references[each.name] = known[key]
+            return parse(entry.type, entry.schema, references)
+
+        return read(entry, ()), size
+
+    # --- requests
+
+    def request(self, method: str, path: str, body: object = None) -> Any:
+        """Send `body` as JSON, and return the JSON of the answer. `path` begins with a slash."""
+        return self.ask(object, method, path, body)
+
+    def find(self, kind: type[T], method: str, path: str, body: object = None) -> T | None:
+        """As `ask`, but None when the registry does not have what the request names."""
+        try:
+            return self.ask(kind, method, path, body)
+        except Refused as refusal:
+            if refusal.status != 404:
+                raise
+            return None
+
+    def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
+        """As `request`, for an answer that has to be of this type."""
+        content = None if body is None else msgspec.json.encode(body)
+        with self._lock:
+            response, answer = self._exchange(method, path, content)
+        if not 200 <= response.status < 300:
+            raise self._refusal(response, answer)
+        try:
+            return msgspec.json.decode(answer or b"null", type=kind)
+        except (ValueError, RecursionError) as error:
+            why = printable(f"its answer to {method} {path} cannot be read: {error}")
+            raise Unreachable(f"{self.url} does not answer like a schema registry", why) from None
+
+    def _exchange(
+        self, method: str, path: str, content: bytes | None
+    ) -> tuple[http.client.HTTPResponse, bytes]:
+        connection = self._connection
+        connection.timeout = self.timeout_s
+        while True:
+            was_open = connection.sock is not None
+            try:
+                if was_open:
+                    connection.sock.settimeout(self.timeout_s)
+                connection.request(method, self._path + path, content, self._headers())
+                with connection.getresponse() as response:
+                    return response, self._body(response)
+            except (OSError, UnicodeError, http.client.HTTPException) as error:
+                connection.close()
+                # A server may close an idle connection at any time.
+                if not (was_open and isinstance(error, ConnectionError | ssl.SSLEOFError)):
+                    raise self._unreachable(error) from None
+
+    def _body(self, response: http.client.HTTPResponse) -> bytes:
+        body, deadline = bytearray(), time.monotonic() + self.timeout_s
+        while piece := response.read1(1 << 16):
+            body += piece
+            if len(body) > ANSWER_BYTES_MAX:
+                raise OSError(f"its answer has more than {ANSWER_BYTES_MAX:,} bytes")
+            if time.monotonic() > deadline:
+                raise TimeoutError
+        return bytes(body)
+
+    def _headers(self) -> dict[str, str]:
+        headers = {"Accept": f"{MEDIA_TYPE}, application/json", "Content-Type": MEDIA_TYPE}
+        if self._token_file:
+            token = access.file_text(self._token_file, "the token").strip()
+            if re.search("[^!-~]", token):
+                why = "it is not one word in ASCII"
+                raise UsageError(f"cannot read the token in {self._token_file}", why)
+            headers["Authorization"] = f"Bearer {token}"
+        elif any(self._user):
+            pair = ":".join(self._user).encode(errors="surrogateescape")
+            headers["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
+        return headers
+
+    def _unreachable(self, error: Exception) -> Unreachable:
+        why, hint = getattr(error, "strerror", None) or str(error), ""
+        if isinstance(error, TimeoutError):
+            why = f"it has not answered in {self.timeout_s:g} s"
+        elif isinstance(error, ssl.SSLError):
+            why = access.tls_problem(error)
+            hint = "--registry-ca FILE" if why == access.UNKNOWN_CA else ""
+        elif isinstance(error, ConnectionResetError | http.client.HTTPException):
+            is_plain = self.url.startswith("http:")
+            why = "it has not answered in HTTP" + "; it may need https://" * is_plain
+        what = f"cannot reach the schema registry at {self.url}"
+        return Unreachable(what, why, hint, EXIT_NOT_RUNNING)
+
+    def _refusal(self, response: http.client.HTTPResponse, answer: bytes) -> Refused:
+        status, hint = response.status, ""
+        try:
+            failure = msgspec.json.decode(answer, type=_Failure)
+        except (ValueError, RecursionError):
+            failure = _Failure(status)
+        why = failure.message or f"HTTP status {status}, {response.reason}"
+        if 300 <= status < 400:
+            why = f"it redirects to {response.getheader('Location')}, and no redirect is followed"
+        elif status == 401:
+            hint = "--registry-user NAME --registry-password-file FILE"
+        what = f"the schema registry at {self.url} refuses the request"
+        refusal = Refused(what, printable(why[:10_000]), hint, EXIT_UNKNOWN if status == 404 else 1)
+        refusal.status, refusal.code = status, failure.error_code
+        return refusal
+
+
+class _Level(msgspec.Struct):
+    level: str = msgspec.field(name="compatibilityLevel")
+
+
+def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:
+    """A client for the registry of a running cluster of this machine; None if it has none. It signs
+    in as `local_login` does."""
+    url = running_cluster(cluster).registry_url
+    return RegistryClient(url, local_login(cluster, user)[1]) if url else None

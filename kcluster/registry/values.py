@@ -1,0 +1,177 @@
+"""Decodes and encodes the keys and values of records, as Confluent's serializers write them.
+
+    00, the id of the schema in 4 bytes, data
+    data, with 01 and the GUID of the schema in the header __key_schema_id or __value_schema_id
+
+With Protobuf, the path of the message type follows the id or the GUID.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+import uuid
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kcluster.errors import KclusterError, UsageError
+from kcluster.model import printable
+from kcluster.registry.client import Refused, RegistryClient, Unreachable
+from kcluster.schemas.schema import InvalidValue, Schema
+from kcluster.wire.records import Header
+
+KEY_HEADER: Final = "__key_schema_id"
+VALUE_HEADER: Final = "__value_schema_id"
+
+CACHE_BYTES_MAX: Final = 4 << 20
+ENTRY_BYTES: Final = 400
+"""The cache counts the texts of its schemas, and this much for each id, known or not."""
+
+UNKNOWN_S: Final = 10.0
+"""After this time, the registry is asked again for an id that it did not know."""
+
+WAIT_S: Final = 2.0
+PAUSE_FACTOR: Final = 20
+"""Requests that give no schema may take WAIT_S together. Beyond that, each is followed by a pause
+that is this many times as long, in which records with new ids stay undecoded. So neither random
+bytes nor a registry that does not answer hold up a reader for long."""
+
+
+class Undecodable(KclusterError):
+    """Bytes name a schema, but cannot be decoded. The message says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Decoded:
+    value: object
+    """It is made of what JSON can have."""
+    schema: Schema
+    id: int | str
+    """The id of the schema, or its GUID as a text."""
+    _data: bytes
+    """What `schema` has decoded."""
+    _prefix: bytes
+    """What the content has before the data; nothing if the id is in a header."""
+    _path: bytes
+    """The beginning of the data that is in the header."""
+
+    def json(self) -> bytes:
+        try:
+            return msgspec.json.encode(self.value)
+        except UnicodeEncodeError:  # half of a surrogate pair, which JSON can only escape
+            return json.dumps(self.value, separators=(",", ":")).encode()
+
+    def with_value(self, value: object) -> bytes:
+        """The key or value of a record that has the same headers, schema and message type, but
+        another value. Raises InvalidValue."""
+        data = self.schema.encode(value, like=self._data)
+        if self._path:
+            # Only the path of the first type has two forms, of which `encode` writes 1 byte.
+            return data[len(self._path) if data.startswith(self._path) else 1 :]
+        return self._prefix + data
+
+
+def encode(schema: Schema, id: int, value: object, message: str = "") -> bytes:
+    """A key or value that begins with the id of its schema. Raises InvalidValue."""
+    return b"\0" + id.to_bytes(4) + schema.encode(value, message=message)
+
+
+class _Known(NamedTuple):
+    found: Schema | str
+    """The schema, or why there is none."""
+    size: int
+    until: float
+
+
+class Values:
+    """Decodes keys and values with the schemas of a registry. Several threads may use it."""
+
+    def __init__(
+        self,
+        client: RegistryClient,
+        *,
+        is_patient: bool = False,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """With `is_patient`, the registry is asked for each new id, however long that takes.
+        Without it, this shortens the time-out of the client."""
+        self._client = client
+        self._is_patient = is_patient
+        self._clock = clock
+        self._lock = threading.Lock()
+        self._known: OrderedDict[int | str, _Known] = OrderedDict()
+        self._size = 0
+        self._ask_at = dict.fromkeys((True, False), float("-inf"))
+        """When the pause ends, for keys and for values. Keys that only look as if they had a schema
+        must not keep values from being decoded."""
+        self._why_paused = ""
+        if not is_patient:
+            client.timeout_s = WAIT_S
+
+    def decode(
+        self, content: bytes | None, headers: Sequence[Header] = (), *, is_key: bool = False
+    ) -> Decoded | None:
+        """None if the key or value names no schema. Raises Undecodable."""
+        if content is None:
+            return None
+        header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER) if headers else None
+        id: int | str
+        if header and header[0] == 1 and len(header) >= 17:
+            id, prefix, path = str(uuid.UUID(bytes=header[1:17])), b"", header[17:]
+            data = path + content
+        elif len(content) >= 5 and content[0] == 0:
+            id, prefix, path = int.from_bytes(content[1:5], signed=True), content[:5], b""
+            data = content[5:]
+            if id <= 0:  # such as a small number in 8 bytes
+                return None
+        else:
+            return None
+        with self._lock:
+            schema = self._schema(id, is_key=is_key)
+        try:
+            return Decoded(schema.decode(data), schema, id, data, prefix, path)
+        except InvalidValue as error:
+            raise Undecodable(printable(f"it does not fit schema {id}: {error}")) from None
+
+    def _schema(self, id: int | str, *, is_key: bool) -> Schema:
+        known, now = self._known.get(id), self._clock()
+        if known is None or known.until <= now:
+            if now < self._ask_at[is_key] and not self._is_patient:
+                raise Undecodable(self._why_paused)
+            self._size -= self._known.pop(id).size if known else 0
+            self._known[id] = known = self._fetch(id, now, is_key=is_key)
+            self._size += known.size
+            while self._size > CACHE_BYTES_MAX and len(self._known) > 1:
+                self._size -= self._known.popitem(last=False)[1].size
+        self._known.move_to_end(id)
+        if isinstance(known.found, str):
+            raise Undecodable(known.found)
+        return known.found
+
+    def _fetch(self, id: int | str, began: float, *, is_key: bool) -> _Known:
+        try:
+            schema, size = self._client.parsed(self._client.by_id(id))
+        except KclusterError as error:
+            problem = error
+        else:
+            return _Known(schema, ENTRY_BYTES + size, float("inf"))
+        now = self._clock()
+        pause_s = PAUSE_FACTOR * (now - began)
+        why = f"schema {id} cannot be used: {problem}"
+        if isinstance(problem, Refused) and problem.status == 404:
+            why = f"the registry has no schema {id}"
+        elif isinstance(problem, UsageError):
+            why = "; ".join(filter(None, (problem.what, problem.why, problem.hint)))
+        why = printable(why[:1000])
+        if isinstance(problem, Unreachable):
+            self._ask_at = dict.fromkeys(self._ask_at, now + max(pause_s, 1))
+            self._why_paused = why
+            return _Known(why, ENTRY_BYTES, now)
+        self._ask_at[is_key] = max(self._ask_at[is_key], now - PAUSE_FACTOR * WAIT_S) + pause_s
+        self._why_paused = "too many records have named schemas that cannot be used"
+        return _Known(why, ENTRY_BYTES + len(why), now + UNKNOWN_S)
