@@ -13,6 +13,11 @@ avro_values         values as bytes and as JSON
 avro_logical_types  decimals, dates and times as text
 
 JSON Schema
+json_schema      the class
+json_text        reads and writes JSON without changing numbers
+json_nodes       checks a schema of any draft, and resolves its `$ref`
+json_comparison  whether one schema allows the values of another
+json_validation  whether a value fits a schema
 
 Protobuf
 protobuf_schema         a `.proto` file with its imports, and its values

@@ -13,6 +13,7 @@ import importlib
 import shlex
 import sys
 from collections.abc import Mapping
+from types import ModuleType
 from typing import ClassVar, Final
 
 from kcluster.errors import KclusterError, UsageError
@@ -93,16 +94,22 @@ _CLASSES: Final = {
 
 def class_of(kind: SchemaType) -> type[Schema]:
     """Raises UsageError when the libraries of this format are not installed."""
-    module, name, packages = _CLASSES[kind]
+    module, name, _ = _CLASSES[kind]
+    found: type[Schema] = getattr(imported(kind, module), name)
+    return found
+
+
+def imported(kind: SchemaType, module: str) -> ModuleType:
+    """A module of this package. Raises UsageError as `class_of` does."""
+    _, _, packages = _CLASSES[kind]
     try:
-        found: type[Schema] = getattr(importlib.import_module(f"kcluster.schemas.{module}"), name)
+        return importlib.import_module(f"kcluster.schemas.{module}")
     except ModuleNotFoundError as error:
         raise UsageError(
             f"schemas of the type {kind} need the module {error.name}, which is not installed",
             "it belongs to the extra `registry` of kcluster",
             f"{shlex.quote(sys.executable)} -m pip install {packages}",
         ) from None
-    return found
 
 
 def parse(kind: SchemaType, text: str, references: Mapping[str, Schema]) -> Schema:

@@ -1,0 +1,67 @@
+"""JSON Schema, drafts 4 to 2020-12."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+
+from kcluster.schemas import json_text
+from kcluster.schemas.json_comparison import incompatibilities
+from kcluster.schemas.json_nodes import Document, Graph
+from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, imported
+
+
+class JsonSchema(Schema):
+    type = SchemaType.JSON
+
+    def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
+        documents = {}
+        for name, other in references.items():
+            if not isinstance(other, JsonSchema):
+                raise InvalidSchema(f"the reference {name!r} has the type {other.type}, not JSON")
+            documents[name] = other._document
+        self._document: Document = Document(_read(text), documents)
+        self._graph = Graph(self._document)
+        self.text = json_text.write(self._document.root)
+
+    @classmethod
+    def names_in(cls, text: str) -> list[str]:
+        missing: list[str] = []
+        Graph(Document(_read(text), {}), missing)
+        return list(dict.fromkeys(missing))
+
+    def normalized(self) -> str:
+        return json_text.write(self._document.root, sort=True)
+
+    def cannot_read(self, writer: Schema) -> list[str]:
+        assert isinstance(writer, JsonSchema)
+        return incompatibilities(self._graph.root, writer._graph.root)
+
+    def decode(self, data: bytes) -> object:
+        """A number that a float would change is a Decimal. The value is not validated, just as
+        Confluent's deserializer for Java does not validate it by default."""
+        try:
+            return json_text.read(data, _float_if_exact)
+        except ValueError as error:
+            raise InvalidValue(f"the value is not JSON: {error}") from None
+
+    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        try:
+            text = json_text.write(value)
+        except ValueError as error:
+            raise InvalidValue(f"the value is not JSON: {error}") from None
+        # The registry encodes nothing, and so it saves the 8 MiB of the library that validates.
+        imported(self.type, "json_validation").validate(self._graph, text)
+        return text.encode()
+
+
+def _read(text: str) -> object:
+    try:
+        return json_text.read(text.removeprefix("\ufeff"))
+    except ValueError as error:
+        raise InvalidSchema(f"the schema cannot be read as JSON: {error}") from None
+
+
+def _float_if_exact(text: str) -> float | Decimal:
+    number, exact = float(text), Decimal(text)
+    return number if Decimal(repr(number)) == exact else exact
