@@ -1,6 +1,15 @@
 """A schema registry with the REST interface of Confluent's, and a client for any such registry.
 
 Server
+    errors       the error codes of the REST interface
+    records      the keys and values in the topic `_schemas`
+    subjects     the state, which changes only by replaying those records: begin here
+    parsed       parses schemas with their references, and keeps some
+    changes      decides which records a request writes
+    routes       the answer to each request; `request` reads its path and its body
+    topic        reads and appends records
+    store        keeps the state equal to the topic
+    server       HTTP
 
 Client
 client        requests to any registry

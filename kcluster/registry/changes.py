@@ -1,0 +1,283 @@
+"""Decides what a request changes. Each decision returns the records to write, and changes nothing
+itself. A refusal raises RegistryError.
+
+The rules are those of `KafkaSchemaRegistry.java` and `CompatibilityChecker.java` of Confluent's
+registry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from kcluster.registry import records as r
+from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.records import Config, Entry, Version, entry_of
+from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
+from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
+
+NOT_GIVEN: Final = -1
+"""The id or the version number of a candidate whose request has none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """The schema of a request."""
+
+    given: Version
+    schema: Schema
+    text: str
+    """The canonical text, or the normalized one."""
+    is_normalized: bool
+
+
+def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candidate:
+    """Parse the schema of a request. Raises InvalidSchema."""
+    references = []
+    for each in given.references or ():
+        latest = subjects.versions(each.subject)[-1:] if each.version == LATEST else []
+        references.append(replace(each, version=latest[0].version) if latest else each)
+    if len({each.name for each in references}) < len(set(references)):
+        raise InvalidSchema("two of its references have the same name")
+    given = replace(given, references=tuple(references) or None)
+    schema = subjects.parsed.new(given)
+    normalize = normalize or bool(subjects.config(given.subject).normalize)
+    return Candidate(given, schema, schema.normalized() if normalize else schema.text, normalize)
+
+
+def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
+    order = frozenset if new.is_normalized else tuple
+    return (
+        stored.type == new.given.type
+        and order(stored.references or ()) == order(new.given.references or ())
+        and subjects.parsed.has_text(stored, new.text, normalize=new.is_normalized)
+    )
+
+
+def find(subjects: Subjects, new: Candidate, versions: Sequence[Version]) -> Version | None:
+    """The newest of these versions that has this schema."""
+    return next((each for each in reversed(versions) if is_same(subjects, new, each)), None)
+
+
+def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Version]) -> list[str]:
+    """Why the level of its subject does not let a schema follow these versions. Of several versions
+    that it does not fit, the reasons name the newest."""
+    level = subjects.config(new.given.subject).compatibility_level or ""
+    if level == "NONE":
+        return []
+    for each in reversed(earlier if level.endswith("_TRANSITIVE") else earlier[-1:]):
+        name = f"version {each.version}"
+        if each.type != new.given.type:
+            return [f"The new schema has the type {new.given.type}, and {name} has {each.type}."]
+        try:
+            old = subjects.parsed.of(each)
+        except InvalidSchema as error:
+            return [f"The stored {name} cannot be compared, because it is invalid: {error}"]
+        reasons = []
+        if not level.startswith("FORWARD"):
+            start = f"The new schema cannot read data of {name}"
+            reasons += [f"{start}: {why}" for why in new.schema.cannot_read(old)]
+        if not level.startswith("BACKWARD"):
+            start = f"Version {each.version} cannot read data of the new schema"
+            reasons += [f"{start}: {why}" for why in old.cannot_read(new.schema)]
+        if reasons:
+            return reasons
+    return []
+
+
+# --- registering --------------------------------------------------------------------------
+
+
+def register(subjects: Subjects, new: Candidate) -> tuple[list[Entry], Version]:
+    """No record is needed if the subject has this schema already."""
+    given, subject = new.given, new.given.subject
+    versions = subjects.versions(subject, deleted=True)
+    live = [each for each in versions if not each.deleted]
+    fitting = [
+        each
+        for each in live
+        if given.id in (NOT_GIVEN, each.id) and given.version in (NOT_GIVEN, each.version)
+    ]
+    if known := find(subjects, new, fitting):
+        return [], known
+    _ensure_writable(subjects, subject)
+    number = versions[-1].version + 1 if versions else 1
+    if subjects.mode(subject) == "IMPORT":
+        added = _imported(subjects, new, number if given.version == NOT_GIVEN else given.version)
+    else:
+        _ensure_follows(subjects, new, live, number)
+        added = replace(given, version=number, schema=new.text)
+        same = find(subjects, new, versions) or subjects.with_guid(added.global_id())
+        if same is not None and is_same(subjects, new, same):
+            # An id has one text under all subjects.
+            added = replace(same, subject=subject, version=number, deleted=False)
+        else:
+            added = replace(added, id=subjects.highest_id + 1)
+    if max(added.id, added.version) > r.NUMBER_MAX:
+        raise _forbidden(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
+    return [*_saved_id(subjects, added.id), entry_of(added)], added
+
+
+def _ensure_follows(subjects: Subjects, new: Candidate, live: list[Version], number: int) -> None:
+    given = new.given
+    if given.id != NOT_GIVEN:
+        raise _forbidden(f"Subject {given.subject} is not in import mode, so it takes no id.")
+    if given.version not in (NOT_GIVEN, number):
+        raise InvalidSchema(f"it has the version {given.version}, but the next one is {number}")
+    for each in given.references or ():
+        target = subjects.at((each.subject, each.version))
+        if target is None or target.deleted:
+            raise InvalidSchema(
+                f"it refers to version {each.version} of the subject '{each.subject}', which is"
+                " deleted"
+            )
+    if reasons := incompatibilities(subjects, new, live):
+        level = subjects.config(given.subject).compatibility_level
+        raise RegistryError(
+            Code.INCOMPATIBLE,
+            "Schema being registered is incompatible with an earlier schema for subject"
+            f' "{given.subject}", whose level is {level}. {" ".join(reasons)}',
+        )
+
+
+def _imported(subjects: Subjects, new: Candidate, number: int) -> Version:
+    given = new.given
+    if given.id == NOT_GIVEN:
+        raise _forbidden(f"Subject {given.subject} is in import mode, so a schema needs an id.")
+    taken = subjects.at((given.subject, number))
+    if taken is not None and taken.id != given.id:
+        raise _forbidden(f"Version {number} of {given.subject} exists, and has the id {taken.id}.")
+    if same := subjects.with_id(given.id):
+        if not is_same(subjects, new, same):
+            raise _forbidden(f"Overwrite new schema with id {given.id} is not permitted.")
+        return replace(same, subject=given.subject, version=number, deleted=False)
+    # The text stays as the other registry has it, and so does its GUID.
+    is_descriptor = given.type == SchemaType.PROTOBUF and ";" not in given.schema
+    text = new.text if new.is_normalized or is_descriptor else given.schema
+    return replace(given, version=number, schema=text)
+
+
+def _saved_id(subjects: Subjects, new_id: int = 0) -> list[Entry]:
+    """The record that keeps the highest id after its schema has been deleted for good."""
+    highest = max(subjects.highest_id, new_id)
+    return [entry_of(r.HighestId(highest))] if highest > subjects.saved_highest_id else []
+
+
+# --- deleting -----------------------------------------------------------------------------
+
+
+def delete_version(
+    subjects: Subjects, subject: str, number: int, *, permanent: bool
+) -> tuple[list[Entry], int]:
+    found = subjects.version(subject, number, deleted=permanent or number != LATEST)
+    name = f"Subject '{subject}' Version {found.version}"
+    if found.deleted and not permanent:
+        message = f"{name} was soft deleted. Set permanent=true to delete permanently."
+        raise RegistryError(Code.VERSION_SOFT_DELETED, message)
+    if permanent and not found.deleted:
+        message = f"{name} was not deleted first before being permanently deleted."
+        raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, message)
+    _ensure_deletable(subjects, [found], permanent=permanent)
+    if permanent:
+        return _removed(subjects, [found]), found.version
+    entries = [entry_of(replace(found, deleted=True))]
+    if len(subjects.versions(subject)) == 1:
+        entries += _without_settings(subjects, subject)
+    return entries, found.version
+
+
+def delete_subject(
+    subjects: Subjects, subject: str, *, permanent: bool
+) -> tuple[list[Entry], list[int]]:
+    versions, live = subjects.existing(subject, deleted=True), subjects.versions(subject)
+    if not live and not permanent:
+        message = f"Subject '{subject}' was soft deleted. Set permanent=true to delete permanently."
+        raise RegistryError(Code.SUBJECT_SOFT_DELETED, message)
+    if live and permanent:
+        message = f"Subject '{subject}' was not deleted first before being permanently deleted."
+        raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, message)
+    _ensure_deletable(subjects, live or versions, permanent=permanent)
+    if permanent:
+        return _removed(subjects, versions), [each.version for each in versions]
+    entry = entry_of(r.DeletedSubject(subject, versions[-1].version))
+    return [entry, *_without_settings(subjects, subject)], [each.version for each in live]
+
+
+def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent: bool) -> None:
+    """A soft-deleted schema is still read by its id, so it needs its references to be stored."""
+    _ensure_writable(subjects, versions[0].subject)
+    places = {each.place for each in versions}
+    for version in versions:
+        for each in subjects.referrers(version, deleted=permanent):
+            if each.place not in places:
+                raise RegistryError(
+                    Code.STILL_REFERENCED,
+                    f"One or more references exist to version {version.version} of"
+                    f" '{version.subject}', such as from version {each.version} of"
+                    f" '{each.subject}'.",
+                )
+
+
+def _removed(subjects: Subjects, versions: list[Version]) -> list[Entry]:
+    entries = _saved_id(subjects)
+    for each in versions:
+        entries += subjects.tombstones("SCHEMA", each.subject, each.version)
+    return entries
+
+
+def _without_settings(subjects: Subjects, subject: str) -> list[Entry]:
+    config = subjects.tombstones("CONFIG", subject) if subject in subjects.configs else []
+    return config + (subjects.tombstones("MODE", subject) if subject in subjects.modes else [])
+
+
+# --- levels and modes; the subject None is the whole registry -------------------------------
+
+
+def set_config(subjects: Subjects, wanted: Config) -> list[Entry]:
+    """A setting that is None stays as it is."""
+    subject, level = wanted.subject, wanted.compatibility_level
+    if level not in LEVELS and (level is not None or wanted.normalize is None):
+        message = f"Invalid compatibility level. Valid values are {', '.join(LEVELS)}."
+        raise RegistryError(Code.INVALID_LEVEL, message)
+    _ensure_writable(subjects, subject)
+    # karapace cannot read a record without a level.
+    level = level or subjects.config(subject).compatibility_level
+    old = subjects.configs.get(subject, Config())
+    normalize = old.normalize if wanted.normalize is None else wanted.normalize
+    return [entry_of(Config(subject, level, normalize))]
+
+
+def delete_config(subjects: Subjects, subject: str | None) -> list[Entry]:
+    if subject is not None and subject not in subjects.configs:
+        raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' has no level of its own.")
+    _ensure_writable(subjects, subject)
+    return subjects.tombstones("CONFIG", subject)
+
+
+def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool) -> list[Entry]:
+    if mode not in MODES:
+        message = f"Invalid mode. Valid values are {', '.join(MODES)}."
+        raise RegistryError(Code.INVALID_MODE, message)
+    begins_import = mode == "IMPORT" and subjects.mode(subject) != mode and not force
+    if begins_import and (subjects.names() if subject is None else subjects.versions(subject)):
+        raise _forbidden("Cannot import since found existing subjects. Set force=true to allow it.")
+    return [entry_of(r.Mode(subject=subject, mode=mode))]
+
+
+def delete_mode(subjects: Subjects, subject: str | None) -> list[Entry]:
+    if subject is not None and subject not in subjects.modes:
+        raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' has no mode of its own.")
+    return subjects.tombstones("MODE", subject)
+
+
+def _ensure_writable(subjects: Subjects, subject: str | None) -> None:
+    if subjects.mode(subject) not in ("READWRITE", "IMPORT"):
+        name = "The registry" if subject is None else f"Subject {subject}"
+        raise _forbidden(f"{name} is in read-only mode.")
+
+
+def _forbidden(message: str) -> RegistryError:
+    return RegistryError(Code.FORBIDDEN_BY_MODE, message)

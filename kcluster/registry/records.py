@@ -1,0 +1,124 @@
+"""The records of the topic `_schemas`, as Confluent's registry, karapace and Redpanda write them.
+
+Keys and values are JSON. Registries spell the same key in different ways, so keys are compared
+after parsing, while compaction compares their bytes.
+
+Sources: `storage/*Key.java` and `*Value.java` of Confluent's registry, `storage.h` of Redpanda.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Annotated, Any, Final, NamedTuple
+
+import msgspec
+
+NUMBER_MAX: Final = (1 << 31) - 1
+"""The highest id, and the highest version."""
+
+Number = Annotated[int, msgspec.Meta(ge=-1, le=NUMBER_MAX)]
+
+HIGHEST_ID_KEY: Final = b'{"keytype":"NOOP", "magic":0}'
+"""The key of the record with the highest id that was given out. Other registries read it as their
+NOOP key, and pass over the record. Because of the space, their own NOOP records do not replace it
+during compaction."""
+
+
+class Entry(NamedTuple):
+    """The key and the value of a record."""
+
+    key: bytes
+    value: bytes | None
+
+
+class Key(msgspec.Struct, omit_defaults=True, kw_only=True):
+    keytype: str
+    subject: str | None = None
+    """None for the level or the mode of the whole registry."""
+    version: int | None = None
+    magic: int | None = None
+    seq: int | None = None
+    """Only from Redpanda: the offset at which the writer expected this record."""
+
+
+class Reference(msgspec.Struct, frozen=True, gc=False):
+    name: str
+    subject: str
+    version: Number
+
+
+class Version(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, rename="camel"):
+    """One version of a subject: the value of a SCHEMA record."""
+
+    subject: str
+    version: Number
+    id: Number
+    guid: str | None = None
+    schema_type: str | None = None
+    references: tuple[Reference, ...] | None = None
+    metadata: Any = None
+    rule_set: Any = None
+    """Metadata and rules come only from other registries. They are kept, and sent to clients."""
+    schema: str
+    deleted: bool | None = None
+
+    @property
+    def type(self) -> str:
+        return self.schema_type or "AVRO"
+
+    @property
+    def place(self) -> tuple[str, int]:
+        return self.subject, self.version
+
+    def global_id(self) -> str:
+        """The GUID: a hash of the text and the references (`MD5.java` of Confluent's registry)."""
+        if self.guid:
+            return self.guid
+        digest = hashlib.md5(self.schema.encode(), usedforsecurity=False)
+        for each in self.references or ():
+            number = each.version.to_bytes(4, "big", signed=True)
+            digest.update(each.name.encode() + each.subject.encode() + number)
+        text = digest.hexdigest()
+        return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
+
+
+class Config(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+    subject: str | None = None
+    compatibility_level: str | None = None
+    normalize: bool | None = None
+
+
+class Mode(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    subject: str | None = None
+    mode: str
+
+
+class DeletedSubject(msgspec.Struct, frozen=True):
+    """All versions up to this one are soft-deleted."""
+
+    subject: str
+    version: int
+
+
+class HighestId(msgspec.Struct, frozen=True, rename="camel"):
+    highest_id: Number
+
+
+def key_of(keytype: str, subject: str | None, version: int | None = None) -> bytes:
+    magic = 1 if keytype == "SCHEMA" else 0
+    return msgspec.json.encode(Key(keytype=keytype, subject=subject, version=version, magic=magic))
+
+
+def entry_of(value: Version | Config | Mode | DeletedSubject | HighestId) -> Entry:
+    match value:
+        case Version():
+            key = key_of("SCHEMA", value.subject, value.version)
+        case Config():
+            key = key_of("CONFIG", value.subject)
+        case Mode():
+            key = key_of("MODE", value.subject)
+        case DeletedSubject():
+            key = key_of("DELETE_SUBJECT", value.subject)
+        case HighestId():
+            key = HIGHEST_ID_KEY
+    return Entry(key, msgspec.json.encode(value))

@@ -1,0 +1,191 @@
+"""Reads the parts of a REST request: path, parameters and body. Each raises RegistryError.
+
+Clients differ in what they send. Unknown parameters and fields are ignored, null stands for a
+missing field, `True` is `true`, and a path may end with a slash.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, Final, TypeVar
+from urllib.parse import parse_qsl, unquote
+
+import msgspec
+
+from kcluster.registry.changes import NOT_GIVEN
+from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.records import NUMBER_MAX, Config, Number, Reference, Version
+from kcluster.registry.subjects import LATEST
+
+SUBJECT_CHARACTERS_MAX: Final = 1000
+
+CONTEXTS: Final = "contexts: all subjects share one set of ids"
+RULES: Final = "rules (ruleSet), such as those for migration and encryption"
+
+T = TypeVar("T")
+
+
+def unsupported(what: str) -> RegistryError:
+    return RegistryError(HTTPStatus.UNPROCESSABLE_ENTITY, f"This registry does not support {what}.")
+
+
+class _SchemaBody(msgspec.Struct, rename="camel"):
+    schema: str | None = None
+    schema_type: str | None = None
+    references: tuple[Reference, ...] | None = None
+    id: Number | None = None
+    version: Number | None = None
+    metadata: dict[str, Any] | None = None
+    rule_set: dict[str, Any] | None = None
+
+
+class _ConfigBody(msgspec.Struct):
+    compatibility: str | None = None
+    normalize: bool | None = None
+
+
+class _ModeBody(msgspec.Struct):
+    mode: str | None = None
+
+
+@dataclass(slots=True)
+class Request:
+    segments: list[str]
+    """The parts of the path, with percent signs decoded."""
+    query: dict[str, str]
+    body: bytes
+    takes_new_fields: bool
+    """Whether the client ignores fields that it does not know. Old Java clients fail on them."""
+    named: dict[str, str] = field(default_factory=dict)
+    """The segments that stand for a subject, a version or an id in the pattern of the route."""
+
+    @classmethod
+    def of(cls, target: str, body: bytes, *, takes_new_fields: bool) -> Request:
+        path, _, query = target.partition("?")
+        try:
+            segments = [unquote(each, errors="strict") for each in path.strip("/").split("/")]
+        except UnicodeDecodeError:
+            raise RegistryError(HTTPStatus.BAD_REQUEST, "The path is not UTF-8.") from None
+        if segments[0] == "contexts" and len(segments) > 1:
+            if segments[1] not in (".", ":.:"):
+                raise unsupported(CONTEXTS)
+            del segments[:2]
+        return cls(segments, dict(parse_qsl(query)), body, takes_new_fields)
+
+    def flag(self, name: str) -> bool:
+        return self.query.get(name, "").lower() == "true"
+
+    def page(self, items: list[T]) -> list[T]:
+        """The part of a list that `offset` and `limit` select. A negative limit is none."""
+        try:
+            offset, limit = int(self.query.get("offset", 0)), int(self.query.get("limit", -1))
+        except ValueError:
+            message = "The parameters offset and limit must be whole numbers."
+            raise RegistryError(HTTPStatus.BAD_REQUEST, message) from None
+        rest = items[max(offset, 0) :]
+        return rest if limit < 0 else rest[:limit]
+
+    @property
+    def prefix(self) -> str:
+        """`:*:` asks for the subjects of all contexts."""
+        return _without_context(self.query.get("subjectPrefix", "").removeprefix(":*:"))
+
+    @property
+    def subject(self) -> str:
+        return _without_context(self.named["subject"])
+
+    @property
+    def scope(self) -> str | None:
+        """The subject of a level or a mode; None for the whole registry."""
+        return self._new_subject() if "subject" in self.named and self.subject else None
+
+    @property
+    def version(self) -> int:
+        text = self.named["version"].strip()
+        if text.lower() in ("latest", "-1"):
+            return LATEST
+        if number := _number(text):
+            return number
+        raise RegistryError(
+            Code.INVALID_VERSION,
+            f"The specified version '{text}' is not a valid version id. Allowed values are between"
+            ' [1, 2^31-1] and the string "latest".',
+        )
+
+    @property
+    def id(self) -> int | None:
+        _without_context(self.query.get("subject", ""))
+        return _number(self.named["id"])
+
+    def schema(self) -> Version:
+        """The schema in the body, as a version of the subject in the path."""
+        body = self._decoded(_SchemaBody)
+        if any((body.rule_set or {}).values()):
+            raise unsupported(RULES)
+        if any((body.metadata or {}).values()):
+            raise unsupported("metadata of schemas")
+        if not body.schema:
+            raise RegistryError(Code.INVALID_SCHEMA, "Empty schema: the field `schema` is missing.")
+        kind = (body.schema_type or "AVRO").upper()
+        return Version(
+            subject=self._new_subject(),
+            version=body.version or NOT_GIVEN,
+            id=body.id or NOT_GIVEN,
+            schema_type=None if kind == "AVRO" else kind,
+            references=tuple(
+                Reference(each.name, _without_context(each.subject), each.version)
+                for each in body.references or ()
+            ),
+            schema=body.schema,
+            deleted=False,
+        )
+
+    def config(self) -> Config:
+        body = self._decoded(_ConfigBody)
+        for name, value in self._decoded(dict).items():
+            if value and name in ("defaultRuleSet", "overrideRuleSet"):
+                raise unsupported(RULES)
+            if value and name in (
+                "alias", "compatibilityGroup", "defaultMetadata", "overrideMetadata",
+            ):  # fmt: skip
+                raise unsupported(f"the setting {name}")
+        level = body.compatibility
+        return Config(self.scope, level and level.upper(), body.normalize)
+
+    def mode(self) -> str:
+        return (self._decoded(_ModeBody).mode or "").upper()
+
+    def _new_subject(self) -> str:
+        subject = self.subject
+        if not 0 < len(subject) <= SUBJECT_CHARACTERS_MAX or re.search("[\0-\x1f\x7f]", subject):
+            raise RegistryError(
+                Code.INVALID_SUBJECT,
+                f"A subject has 1 to {SUBJECT_CHARACTERS_MAX:,} characters, and no control"
+                " characters.",
+            )
+        return subject
+
+    def _decoded(self, kind: type[T]) -> T:
+        try:
+            return msgspec.json.decode(self.body.removeprefix(b"\xef\xbb\xbf") or b"{}", type=kind)
+        except msgspec.ValidationError as error:
+            status, why = HTTPStatus.UNPROCESSABLE_ENTITY, str(error)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            status, why = HTTPStatus.BAD_REQUEST, str(error)
+        except RecursionError:
+            status, why = HTTPStatus.BAD_REQUEST, "it is nested too deeply"
+        raise RegistryError(status, f"The body is not the JSON that this request needs: {why}.")
+
+
+def _without_context(subject: str) -> str:
+    """`:.:` names the default context, and `:.dev:` another one."""
+    subject = subject.removeprefix(":.:")
+    if subject.startswith(":."):
+        raise unsupported(CONTEXTS)
+    return subject
+
+
+def _number(text: str) -> int | None:
+    return int(text) if re.fullmatch("[0-9]{1,10}", text) and int(text) <= NUMBER_MAX else None

@@ -1,0 +1,270 @@
+"""The HTTP server of the registry, with one thread for each connection."""
+
+from __future__ import annotations
+
+import contextlib
+import http.server
+import io
+import logging
+import re
+import selectors
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Final, NoReturn
+
+import msgspec
+
+from kcluster.client.running import Deadline
+from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.request import Request
+from kcluster.registry.routes import Needs, route_of
+from kcluster.registry.store import Store
+from kcluster.schemas.schema import TEXT_BYTES_MAX
+
+if TYPE_CHECKING:
+    from kcluster.client.connect import Target
+
+CONTENT_TYPE: Final = "application/vnd.schemaregistry.v1+json"
+
+CONNECTIONS_MAX: Final = 500
+"""A further connection waits in the listener's queue until another one has ended."""
+
+IDLE_MS: Final = 60_000
+"""How long the server waits for the whole of the next request, or until an answer is taken."""
+
+HEAD_BYTES_MAX: Final = 64 << 10
+BODY_BYTES_MAX: Final = 4 * TEXT_BYTES_MAX
+
+SMALL_BODY_BYTES: Final = 64 << 10
+LARGE_BODIES_MAX: Final = 4
+"""How many bodies above SMALL_BODY_BYTES are in memory at a time. Other requests wait."""
+
+Check = Callable[[str | None, bool], None]
+
+_log = logging.getLogger("kcluster.registry")
+
+
+def serve(
+    listeners: Sequence[socket.socket],
+    connect: Callable[[], Target],
+    *,
+    tls: ssl.SSLContext | None = None,
+    check: Check | None = None,
+    on_ready: Callable[[], object] = lambda: None,
+) -> NoReturn:
+    """Answer requests on sockets that listen already.
+
+    `connect` returns the cluster that has `_schemas`. `check(authorization, is_write)` gets that
+    header of each request, and raises RegistryError to refuse the request."""
+    server = Server(Store(connect), tls, check)
+    free = threading.Semaphore(CONNECTIONS_MAX)
+
+    def talk(connection: socket.socket) -> None:
+        try:
+            server.talk(connection)
+        finally:
+            free.release()
+
+    selector = selectors.DefaultSelector()
+    for listener in listeners:
+        listener.setblocking(False)
+        selector.register(listener, selectors.EVENT_READ, listener)
+    on_ready()
+    while True:
+        for key, _ in selector.select():
+            free.acquire()
+            try:
+                connection, _ = key.data.accept()
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                threading.Thread(target=talk, args=(connection,), daemon=True).start()
+            except (OSError, RuntimeError):
+                # The client has left, or the process has no descriptor or thread to spare.
+                free.release()
+                time.sleep(0.01)
+
+
+class Server:
+    """What the connections share."""
+
+    def __init__(self, store: Store, tls: ssl.SSLContext | None, check: Check | None) -> None:
+        self.store, self.tls, self.check = store, tls, check
+        self.large_bodies = threading.Semaphore(LARGE_BODIES_MAX)
+
+    def talk(self, connection: socket.socket) -> None:
+        """Answer the requests of a connection until it ends, and close it."""
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            stack.enter_context(connection).settimeout(IDLE_MS / 1000)
+            # Each TLS connection begins with a record of the type 22 (RFC 8446, 5.1).
+            is_tls = connection.recv(1, socket.MSG_PEEK) == b"\x16"
+            if is_tls:
+                if self.tls is None:
+                    return
+                connection = stack.enter_context(self.tls.wrap_socket(connection, server_side=True))
+            _Connection(connection, self, lacks_tls=self.tls is not None and not is_tls).handle()
+
+
+class _Input(io.RawIOBase):
+    """Reads from a socket, within limits that hold for a whole request."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self.deadline = Deadline(IDLE_MS)
+        self.head_bytes_left: int | None = None
+        """None while a body is read."""
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        if self.deadline.is_over:
+            raise TimeoutError
+        if self.head_bytes_left is not None and self.head_bytes_left <= 0:
+            message = f"The path and the headers have more than {HEAD_BYTES_MAX:,} bytes."
+            raise RegistryError(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, message)
+        self._connection.settimeout(max(self.deadline.left_ms, 1) / 1000)
+        count = self._connection.recv_into(buffer)
+        if self.head_bytes_left is not None:
+            self.head_bytes_left -= count
+        return count
+
+
+class _Connection(http.server.BaseHTTPRequestHandler):
+    protocol_version = default_request_version = "HTTP/1.1"
+
+    def __init__(self, connection: socket.socket, server: Server, *, lacks_tls: bool) -> None:
+        self._socket, self._server, self._lacks_tls = connection, server, lacks_tls
+        self._input = _Input(connection)
+        self.rfile = io.BufferedReader(self._input)
+        self.wfile = connection.makefile("wb")
+
+    def handle(self) -> None:
+        self.close_connection = False
+        with self.wfile:
+            while not self.close_connection:
+                self._input.deadline = Deadline(IDLE_MS)
+                self._input.head_bytes_left = HEAD_BYTES_MAX
+                self.command, self.requestline = "", ""
+                self.request_version = self.protocol_version
+                try:
+                    self.handle_one_request()
+                except RegistryError as error:
+                    self.send_error(error.code, error.message)
+
+    def handle_expect_100(self) -> bool:
+        super().handle_expect_100()
+        self.wfile.flush()
+        return True
+
+    def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
+        """Refuse a request that is not valid HTTP, and close the connection."""
+        self.close_connection = True
+        self._refuse(RegistryError(code, message or HTTPStatus(code).phrase))
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """Requests are not logged."""
+
+    def _respond(self) -> None:
+        self._input.head_bytes_left = None
+        with contextlib.ExitStack() as held:
+            body = self._body(held)
+            try:
+                answer = self._answer(body)
+            except RegistryError as error:
+                self._refuse(error)
+            except Exception:
+                _log.exception("the registry failed to answer %r", self.requestline)
+                self._refuse(RegistryError(500, "The registry has a bug. Its log has the details."))
+            else:
+                self._send(HTTPStatus.OK, answer)
+
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _respond  # noqa: N815
+
+    def _answer(self, body: bytes) -> bytes:
+        if self._lacks_tls:
+            raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
+        takes_new = self.headers.get("Confluent-Accept-Unknown-Properties", "").lower() == "true"
+        # The base class decodes the path as Latin-1. curl sends UTF-8 without percent signs.
+        target = re.sub("[\x80-\xff]", lambda found: f"%{ord(found[0]):X}", self.path)
+        request = Request.of(target, body, takes_new_fields=takes_new)
+        route = route_of("GET" if self.command == "HEAD" else self.command, request)
+        is_write = route.needs is Needs.WRITE
+        # Browsers send Origin with each POST, PUT and DELETE. The registry has no pages, so every
+        # origin is foreign, also one with the name in Host, which DNS rebinding can arrange.
+        if is_write and "Origin" in self.headers:
+            message = "A web page cannot change the registry, and this request has an Origin."
+            raise RegistryError(Code.NOT_PERMITTED, message)
+        if self._server.check is not None:
+            self._server.check(self.headers.get("Authorization"), is_write)
+        answer = self._server.store.answer(
+            route.needs, lambda subjects: route.decide(subjects, request)
+        )
+        return answer if isinstance(answer, bytes) else msgspec.json.encode(answer)
+
+    def _body(self, held: contextlib.ExitStack) -> bytes:
+        """A body above the limit is read to its end too: a client that cannot send all of it
+        reports a broken connection, and not the answer."""
+        body, size = bytearray(), 0
+        for part in self._parts():
+            if size <= SMALL_BODY_BYTES < size + len(part):
+                held.enter_context(self._server.large_bodies)
+            size += len(part)
+            if size <= BODY_BYTES_MAX:
+                body += part
+        if size > BODY_BYTES_MAX:
+            raise RegistryError(
+                HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+                f"The request has {size:,} bytes; the limit is {BODY_BYTES_MAX:,}, and that of a"
+                f" schema is {TEXT_BYTES_MAX:,}.",
+            )
+        return bytes(body)
+
+    def _parts(self) -> Iterator[bytes]:
+        """The parts of the body (RFC 9112, 6.3 and 7.1)."""
+        coding = self.headers.get("Transfer-Encoding", "").strip().lower()
+        if not coding:
+            length = ",".join(set(self.headers.get_all("Content-Length", ["0"]))).strip()
+            if not re.fullmatch("[0-9]{1,18}", length):
+                raise RegistryError(HTTPStatus.BAD_REQUEST, "Content-Length is not a number.")
+            yield from self._exactly(int(length))
+            return
+        while True:
+            found = re.fullmatch(rb"([0-9a-fA-F]{1,15})\s*(;.*)?\r?\n", self.rfile.readline(1024))
+            if coding != "chunked" or found is None:
+                raise RegistryError(HTTPStatus.BAD_REQUEST, "The body is not in valid chunks.")
+            if not (size := int(found[1], 16)):
+                break
+            yield from self._exactly(size)
+            self.rfile.readline(2)
+        while self.rfile.readline(1024).strip():
+            pass
+
+    def _exactly(self, size: int) -> Iterator[bytes]:
+        while size:
+            part = self.rfile.read(min(size, SMALL_BODY_BYTES))
+            if not part:
+                raise ConnectionError("the body is cut short")
+            size -= len(part)
+            yield part
+
+    def _refuse(self, error: RegistryError) -> None:
+        fields = {"error_code": int(error.code), "message": error.message}
+        self._send(error.status, msgspec.json.encode(fields))
+
+    def _send(self, status: int, body: bytes) -> None:
+        self._socket.settimeout(IDLE_MS / 1000)
+        self.send_response_only(status)
+        self.send_header("Content-Type", CONTENT_TYPE)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("X-Content-Type-Options", "nosniff")
+        if status == HTTPStatus.UNAUTHORIZED:
+            self.send_header("WWW-Authenticate", 'Basic realm="kcluster"')
+        if self.close_connection:
+            self.send_header("Connection", "close")
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+        self.wfile.flush()

@@ -1,0 +1,194 @@
+"""Keeps `Subjects` equal to what `_schemas` holds, for any number of threads.
+
+    read:   catch up with the topic, answer
+    write:  catch up, decide, append, read the records back, answer
+
+The store catches up for each request, so that a request sees what happened to the topic before it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, TypeVar
+
+from kcluster.client.admin import Admin
+from kcluster.client.connect import Target
+from kcluster.client.running import Deadline
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.exchange import Patience
+from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
+from kcluster.registry import topic
+from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.records import Entry
+from kcluster.registry.routes import Decision, Needs
+from kcluster.registry.subjects import Subjects
+from kcluster.registry.topic import TOPIC, Position, SchemasTopic
+
+STORE_MS: Final = 10_000
+"""How long a request waits for the brokers before it fails."""
+
+KNOWN_MS: Final = 1000
+KNOWN_AGAIN_MS: Final = 50
+"""How long a request waits for the brokers if memory has its answer: at first, and while they have
+not answered since."""
+
+RETRY_S: Final = 0.02
+
+T = TypeVar("T")
+Decide = Callable[[Subjects], Decision]
+
+_log = logging.getLogger("kcluster.registry")
+
+
+class Store:
+    def __init__(self, connect: Callable[[], Target], timeout_ms: int = STORE_MS) -> None:
+        """The first request connects."""
+        self._connect, self._timeout_ms = connect, timeout_ms
+        self._admin: Admin | None = None
+        self._topic = SchemasTopic()
+        self._subjects, self._position = Subjects(), Position()
+        self._is_cut_off = False
+        """Whether the last attempt to catch up has failed."""
+        self._compacted_id: bytes | None = None
+        """The id of the topic whose cleanup policy has been checked."""
+        self._read_back: dict[int, Entry] | None = None
+        """During a write, the records that were read since its decision, by offset."""
+        # A thread takes these locks in this order.
+        self._writing = threading.Lock()
+        self._reading = threading.Lock()
+        self._state = threading.Lock()
+        """Guards `_subjects` and `_position`. No thread waits for a broker while it holds it."""
+
+    def answer(self, needs: Needs, decide: Decide) -> object:
+        """Raises RegistryError."""
+        deadline = Deadline(self._timeout_ms)
+        if needs is Needs.NOTHING:
+            return decide(Subjects()).answer
+        if needs is Needs.WRITE:
+            with _holding(self._writing, deadline):
+                try:
+                    return self._write(decide, deadline)
+                finally:
+                    self._read_back = None
+        if needs is Needs.KNOWN:
+            try:
+                self._catch_up(Deadline(KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS))
+            except RegistryError:
+                self._is_cut_off = True
+                with contextlib.suppress(RegistryError), self._state:
+                    return decide(self._subjects).answer
+                self._catch_up(deadline)
+        else:
+            self._catch_up(deadline)
+        with self._state:
+            return decide(self._subjects).answer
+
+    def close(self) -> None:
+        admin, self._admin = self._admin, None
+        if admin is not None:
+            admin.close()
+
+    def _write(self, decide: Decide, deadline: Deadline) -> object:
+        while True:
+            self._catch_up(deadline)
+            with self._state:
+                decision, at = decide(self._subjects), self._position
+                self._read_back = {}
+            if not decision.entries:
+                return decision.answer
+            if at.topic_id is None:
+                self._do(topic.create(), deadline)
+                continue
+            if at.topic_id != self._compacted_id:
+                self._do(topic.ensure_compacted(), deadline)
+                self._compacted_id = at.topic_id
+            if self._append(at, decision.entries, deadline):
+                return decision.answer
+
+    def _append(self, at: Position, entries: Sequence[Entry], deadline: Deadline) -> bool:
+        """False if another batch came first, so that the request has to be decided again."""
+        offset = self._do(self._topic.append(at, entries, time.time_ns() // 1_000_000), deadline)
+        if offset is None:
+            return False
+        self._catch_up(deadline)
+        found = self._read_back or {}
+        return all(found.get(offset + index) == each for index, each in enumerate(entries))
+
+    def _catch_up(self, deadline: Deadline) -> None:
+        with _holding(self._reading, deadline):
+            while True:
+                read = self._do(self._topic.read(self._position), deadline)
+                self._replay(read)
+                if read.is_at_end:
+                    self._is_cut_off = False
+                    return
+
+    def _replay(self, read: topic.Read) -> None:
+        damage = list(read.damage)
+        with self._state:
+            read_back = self._read_back
+            if read.starts_again:
+                self._subjects = Subjects()
+            for each in read.records:
+                if why := self._subjects.replay(each.offset, each.key, each.value):
+                    damage.append(f"the record at offset {each.offset}: {why}")
+                if read_back is not None:
+                    read_back[each.offset] = Entry(each.key or b"", each.value)
+            self._position = read.position
+        for what in damage:
+            _log.warning("the registry passes over a part of %s, %s", TOPIC, what)
+
+    def _do(self, operation: Operation[T], deadline: Deadline) -> T:
+        try:
+            if deadline.is_over:
+                raise _timed_out()
+            return self._connected(deadline).do(operation, max(1, int(deadline.left_ms)))
+        except RegistryError:
+            raise
+        except ApiError as error:
+            is_late = error.code is ErrorCode.REQUEST_TIMED_OUT
+            raise _failed(str(error), is_late=is_late) from None
+        except KclusterError as error:
+            self.close()
+            why = f"{error}: {error.why}" if isinstance(error, UsageError) else str(error)
+            raise _failed(why) from None
+
+    def _connected(self, deadline: Deadline) -> Admin:
+        while (admin := self._admin) is None:
+            try:
+                to = self._connect()
+                self._admin = Admin(
+                    to.where,
+                    cluster=to.cluster,
+                    user=to.user,
+                    security=to.security,
+                    patience=Patience(request_ms=topic.REQUEST_MS),
+                )
+            except UsageError:
+                if deadline.left_ms < 2000 * RETRY_S:
+                    raise
+                time.sleep(RETRY_S)
+        return admin
+
+
+@contextlib.contextmanager
+def _holding(lock: threading.Lock, deadline: Deadline) -> Iterator[None]:
+    if not lock.acquire(timeout=deadline.left_ms / 1000):
+        raise _timed_out()
+    try:
+        yield
+    finally:
+        lock.release()
+
+
+def _timed_out() -> RegistryError:
+    return _failed("no broker answered in time", is_late=True)
+
+
+def _failed(why: str, *, is_late: bool = False) -> RegistryError:
+    code = Code.STORE_TIMED_OUT if is_late else Code.STORE_FAILED
+    return RegistryError(code, f"The registry cannot use its topic {TOPIC}: {why}")

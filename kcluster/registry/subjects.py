@@ -1,0 +1,217 @@
+"""What a registry knows: subjects with their versions, levels and modes.
+
+The state changes only in `replay`, with the records of `_schemas`. `changes.py` decides which
+records to write. Replaying parses no schema, so its cost does not depend on their formats.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec.json import decode
+
+from kcluster.registry import records as r
+from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.parsed import ParsedSchemas
+from kcluster.registry.records import Config, Entry, Version
+
+LATEST: Final = -1
+"""In place of a version number: the highest one."""
+
+LEVELS: Final = (
+    "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL",
+    "FULL_TRANSITIVE",
+)  # fmt: skip
+
+MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
+
+K = TypeVar("K")
+M = TypeVar("M")
+V = TypeVar("V")
+
+Place = tuple[str, int]
+"""A subject and a version number."""
+
+
+class Subjects:
+    def __init__(self) -> None:
+        self.highest_id = 0
+        """The highest id that any record has had, also one that was deleted for good."""
+        self.saved_highest_id = 0
+        """The value of the record with HIGHEST_ID_KEY."""
+        self.configs: dict[str | None, Config] = {}
+        self.modes: dict[str | None, str] = {}
+        """Both by subject; None stands for the whole registry."""
+        self.parsed = ParsedSchemas(self.at)
+        self._subjects: dict[str, dict[int, Version]] = {}
+        self._by_id: dict[int, dict[Place, None]] = {}
+        self._by_guid: dict[str, dict[Place, None]] = {}
+        self._referrers: dict[Place, dict[Place, None]] = {}
+        """The values of these three are sets that keep their order."""
+        self._spellings: dict[bytes, set[bytes]] = {}
+        """For a key as we spell it, the other spellings that the topic has."""
+
+    # --- records
+
+    def replay(self, offset: int, key: bytes | None, value: bytes | None) -> str:
+        """Apply a record. Returns why it was passed over if it is damaged, else ""."""
+        try:
+            self._replay(offset, key or b"", value or None)
+        except (ValueError, RecursionError, msgspec.DecodeError) as error:
+            return str(error)
+        return ""
+
+    def _replay(self, offset: int, spelling: bytes, value: bytes | None) -> None:
+        key = decode(spelling, type=r.Key)
+        subject = key.subject
+        if subject is not None and subject.startswith(":."):
+            return  # The subject belongs to a context, whose ids would collide with ours.
+        match key.keytype:
+            case "SCHEMA" if subject is None or key.version is None:
+                raise ValueError("its key lacks the subject or the version")
+            case "SCHEMA" if value is None:
+                self._remove((subject or "", key.version or 0))
+            case "SCHEMA" if value:
+                version = decode(value, type=Version)
+                if version.place != (subject, key.version):
+                    raise ValueError("its key and its value name different versions")
+                # Redpanda leaves the record of a writer that lost a race in the topic. A copy of
+                # the topic has other offsets too, so the offset alone does not prove a loss.
+                if key.seq in (None, offset) or not self._contradicts(version):
+                    self._put(version)
+            case "DELETE_SUBJECT" if value:
+                deleted = decode(value, type=r.DeletedSubject)
+                for each in self.versions(deleted.subject):
+                    if each.version <= deleted.version:
+                        self._put(msgspec.structs.replace(each, deleted=True))
+                return
+            case "CONFIG" if value:
+                config = decode(value, type=Config)
+                if config.compatibility_level not in (None, *LEVELS):
+                    raise ValueError("it has an unknown compatibility level")
+                self.configs[subject] = config
+            case "CONFIG":
+                self.configs.pop(subject, None)
+            case "MODE" if value:
+                self.modes[subject] = decode(value, type=r.Mode).mode
+            case "MODE":
+                self.modes.pop(subject, None)
+            case "NOOP" if value and spelling == r.HIGHEST_ID_KEY:
+                self.saved_highest_id = decode(value, type=r.HighestId).highest_id
+                self.highest_id = max(self.highest_id, self.saved_highest_id)
+                return
+            case _:
+                return
+        ours = r.key_of(key.keytype, subject, key.version)
+        if spelling != ours and value:
+            self._spellings.setdefault(ours, set()).add(spelling)
+        elif ours in self._spellings and not value:
+            self._spellings[ours].discard(spelling)
+
+    def tombstones(self, keytype: str, subject: str | None, version: int | None = None) -> list[
+        Entry
+    ]:  # fmt: skip
+        """The records that remove a key in all its spellings. With fewer, compaction would bring
+        the value back."""
+        ours = r.key_of(keytype, subject, version)
+        return [Entry(key, None) for key in (*sorted(self._spellings.get(ours, ())), ours)]
+
+    def _contradicts(self, new: Version) -> bool:
+        known = self.at(new.place) or self.with_id(new.id)
+        return known is not None and (known.id, known.schema) != (new.id, new.schema)
+
+    def _put(self, new: Version) -> None:
+        old = self.at(new.place)
+        if old is None or msgspec.structs.replace(old, deleted=new.deleted) != new:
+            self._remove(new.place)
+            self._by_id.setdefault(new.id, {})[new.place] = None
+            self._by_guid.setdefault(new.global_id(), {})[new.place] = None
+            for each in new.references or ():
+                self._referrers.setdefault((each.subject, each.version), {})[new.place] = None
+        self._subjects.setdefault(new.subject, {})[new.version] = new
+        self.highest_id = max(self.highest_id, new.id)
+
+    def _remove(self, place: Place) -> None:
+        old = self.at(place)
+        if old is None:
+            return
+        _discard(self._subjects, old.subject, old.version)
+        _discard(self._by_id, old.id, place)
+        _discard(self._by_guid, old.global_id(), place)
+        for each in old.references or ():
+            _discard(self._referrers, (each.subject, each.version), place)
+        self.parsed.forget()
+
+    # --- questions
+
+    def names(self, *, deleted: bool = False) -> list[str]:
+        """The subjects, sorted. `deleted` includes those whose versions are all soft-deleted."""
+        return sorted(
+            name
+            for name, versions in self._subjects.items()
+            if deleted or not all(each.deleted for each in versions.values())
+        )
+
+    def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
+        """The versions of a subject, oldest first. `deleted` includes the soft-deleted ones."""
+        found = self._subjects.get(subject, {})
+        return [found[number] for number in sorted(found) if deleted or not found[number].deleted]
+
+    def existing(self, subject: str, *, deleted: bool = False) -> list[Version]:
+        """The same, but raises RegistryError if there is none."""
+        if found := self.versions(subject, deleted=deleted):
+            return found
+        raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")
+
+    def version(self, subject: str, number: int, *, deleted: bool = False) -> Version:
+        """Raises RegistryError if the subject or this version does not exist."""
+        found = self.at((subject, number))
+        if found is not None and (deleted or not found.deleted):
+            return found
+        versions = self.existing(subject, deleted=deleted)
+        if number == LATEST:
+            return versions[-1]
+        raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
+
+    def at(self, place: Place) -> Version | None:
+        subject, number = place
+        return self._subjects.get(subject, {}).get(number)
+
+    def with_id(self, schema_id: int) -> Version | None:
+        """Any version with this id, also a soft-deleted one."""
+        return next(map(self.at, self._by_id.get(schema_id, ())), None)
+
+    def with_guid(self, guid: str) -> Version | None:
+        return next(map(self.at, self._by_guid.get(guid, ())), None)
+
+    def users_of(self, schema_id: int, *, deleted: bool) -> list[Version]:
+        return self._all_at(self._by_id.get(schema_id, ()), deleted)
+
+    def referrers(self, version: Version, *, deleted: bool = False) -> list[Version]:
+        return self._all_at(self._referrers.get(version.place, ()), deleted)
+
+    def _all_at(self, places: Iterable[Place], deleted: bool) -> list[Version]:
+        found = (self._subjects[subject][number] for subject, number in sorted(places))
+        return [each for each in found if deleted or not each.deleted]
+
+    def config(self, subject: str | None) -> Config:
+        """The settings that apply to a subject: its own, else those of the registry."""
+        own, shared = self.configs.get(subject, Config()), self.configs.get(None, Config())
+        return Config(
+            compatibility_level=own.compatibility_level or shared.compatibility_level or "BACKWARD",
+            normalize=shared.normalize if own.normalize is None else own.normalize,
+        )
+
+    def mode(self, subject: str | None) -> str:
+        """The mode that applies to a subject."""
+        shared = self.modes.get(None, "READWRITE")
+        return shared if shared == "READONLY_OVERRIDE" else self.modes.get(subject, shared)
+
+
+def _discard(index: dict[K, dict[M, V]], key: K, member: M) -> None:
+    members = index.get(key, {})
+    members.pop(member, None)
+    if not members:
+        index.pop(key, None)
