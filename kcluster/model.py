@@ -41,6 +41,9 @@ SUPERVISOR = -1
 COORDINATOR = -2
 """The address of the coordinator on the bus. The address of a broker is its id, which may be 0."""
 
+REGISTRY = -3
+"""Stands for the process of the schema registry, which is not on the bus."""
+
 OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""
 

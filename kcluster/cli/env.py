@@ -51,8 +51,8 @@ def env(
 
     KAFKA_BOOTSTRAP_SERVERS has the bootstrap address for Kafka clients. With TLS and sign-in, there
     are also KAFKA_SECURITY_PROTOCOL, KAFKA_SSL_CA_LOCATION, KAFKA_SASL_MECHANISM,
-    KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD. With the other variables, all kcluster commands in
-    the same shell use this cluster.
+    KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD. SCHEMA_REGISTRY_URL has the address of a schema
+    registry. With the other variables, all kcluster commands in the same shell use this cluster.
 
     --for prints the settings of Kafka's own clients (java), kafka-python, KafkaJS (node), franz-go
     or librdkafka, which the clients for most other languages use.

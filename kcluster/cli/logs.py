@@ -24,7 +24,7 @@ TAIL_BYTES = 4 << 20
 @app.command()
 def logs(
     who: list[str] | None = argument(
-        "[ID|coordinator|supervisor]...",
+        "[ID|coordinator|supervisor|registry]...",
         "Processes whose logs to print; all by default.",
         default=None,
     ),
@@ -39,6 +39,8 @@ def logs(
     """
     directory, known = recorded_cluster(cluster)
     valid = ["supervisor", "coordinator", *(process_name(broker.id) for broker in known.brokers)]
+    if known.registry_port:
+        valid.append("registry")
     names = [f"broker-{name}" if name.isdigit() else name for name in who or valid]
     for name in names:
         if name not in valid:

@@ -15,7 +15,8 @@ TOKEN_FILE: Final = "/path/to/token.jwt"
 
 def java(settings: ClientSettings) -> str:
     """A properties file, as Kafka's own tools take it."""
-    lines = [f"{name}={_property(value)}" for name, value in settings.java.items()]
+    both = settings.java | settings.java_registry
+    lines = [f"{name}={_property(value)}" for name, value in both.items()]
     if settings.mechanism == TOKENS:
         url = f"file://{TOKEN_FILE}"
         lines += [
@@ -40,6 +41,9 @@ def librdkafka(settings: ClientSettings) -> str:
     lines = [f"{name}={value}" for name, value in settings.librdkafka.items()]
     if settings.mechanism == TOKENS:
         lines.append("# The program sets the token in a callback, such as oauth_cb in Python.")
+    if settings.registry_url:  # librdkafka refuses these names
+        lines.append("# For the client of the schema registry:")
+        lines += [f"# {name}={value}" for name, value in settings.schema_registry.items()]
     return "\n".join(lines)
 
 
@@ -61,7 +65,8 @@ def python(settings: ClientSettings) -> str:
     if settings.mechanism == TOKENS:
         before = PYTHON_TOKEN.splitlines()
         lines.append("    sasl_oauth_token_provider=Token(),")
-    return "\n".join([*before, "settings = dict(", *lines, ")"])
+    after = [f"schema_registry = {settings.schema_registry!r}"] if settings.registry_url else []
+    return "\n".join([*before, "settings = dict(", *lines, ")", *after])
 
 
 def node(settings: ClientSettings) -> str:
@@ -96,7 +101,9 @@ def node(settings: ClientSettings) -> str:
             f"    password: {_text(settings.password)},",
             "  },",
         ]
-    return "\n".join(["const settings = {", *lines, "};"])
+    url = settings.registry_url
+    after = [f"const schemaRegistryUrl = {_text(url)};"] if url else []
+    return "\n".join(["const settings = {", *lines, "};", *after])
 
 
 GO_MECHANISMS: Final = {
@@ -144,7 +151,9 @@ def go(settings: ClientSettings) -> str:
         login = f"User: {_text(settings.user)}, Pass: {_text(settings.password)}"
         options.append(f"kgo.SASL({package}.Auth{{{login}}}.{method}()),")
     lines = [f"\t{option}" for option in options]
-    return "\n".join([*before, "settings := []kgo.Opt{", *lines, "}"])
+    url = settings.registry_url
+    after = [f"const schemaRegistryURL = {_text(url)}"] if url else []
+    return "\n".join([*before, "settings := []kgo.Opt{", *lines, "}", *after])
 
 
 def _text(value: str | list[str]) -> str:

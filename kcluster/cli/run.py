@@ -31,9 +31,12 @@ from kcluster.cli.start_options import (
     BrokerConfigs,
     NewTopics,
     Racks,
+    SchemaRegistry,
+    Schemas,
     StartTimeout,
     Tls,
     first_broker_id,
+    has_registry,
 )
 from kcluster.errors import UsageError
 
@@ -58,6 +61,7 @@ PASSED_ON = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signa
 
 @app.command(context_settings={"allow_interspersed_args": False})
 def run(
+    context: typer.Context,
     program: list[str] = argument("COMMAND...", "The program and its arguments."),
     brokers: int = option("-n, --brokers N", "Number of brokers.", 3, min=1, max=64),
     topic: NewTopics = None,
@@ -86,6 +90,8 @@ def run(
     tls: Tls = None,
     auth: Auth = None,
     acls: Acls = None,
+    schema_registry: SchemaRegistry = None,
+    schemas: Schemas = None,
     name: str | None = option("--name NAME", "Name of the cluster, instead of a generated one."),
     timeout: StartTimeout = "30s",
     config: BrokerConfigs = None,
@@ -93,8 +99,9 @@ def run(
     """Run a program with a cluster of its own.
 
     The program gets the bootstrap addresses in KAFKA_BOOTSTRAP_SERVERS. With --tls or --auth, it
-    also gets what `kcluster env` prints for the user `admin`. The kcluster commands that it runs
-    use the same cluster. The exit code is that of the program.
+    also gets what `kcluster env` prints for the user `admin`. With --schema-registry, it gets
+    SCHEMA_REGISTRY_URL. The kcluster commands that it runs use the same cluster. The exit code is
+    that of the program.
 
     \b
     kcluster run -- pytest tests/integration
@@ -112,6 +119,7 @@ def run(
     with worded_for("run"):
         options = broker_settings(settings(config)) if config else {}
         first_id = first_broker_id(first_id, options)
+    schema_registry = has_registry(context, schema_registry, schemas)
     with OwnCluster(
         brokers,
         options,
@@ -124,6 +132,8 @@ def run(
         tls=tls,
         auth=auth,
         acls=acls,
+        schema_registry=schema_registry,
+        schemas=schemas if schema_registry else None,
         timeout=milliseconds(timeout) / 1000,
     ) as cluster:
         output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
@@ -171,12 +181,13 @@ def started_program(
     def end_with_us() -> None:
         platform.die_with_parent(me, signal.SIGTERM)
 
+    run = Run(str(cluster.directory), [*topics], str(cluster.schemas or ""))
     variables = (
         cluster.client_settings().environment
         | dict.fromkeys(names, cluster.bootstrap)
         | {
             "KCLUSTER_CLUSTER": cluster.name,
-            VARIABLE: msgspec.json.encode(Run(str(cluster.directory), [*topics])).decode(),
+            VARIABLE: msgspec.json.encode(run).decode(),
         }
     )
     environment = os.environ | variables

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -67,6 +68,41 @@ Acls = Annotated[
     ),
 ]
 
+SchemaRegistry = Annotated[
+    bool | None,
+    shared(
+        "--schema-registry/--no-schema-registry",
+        "Run a schema registry, on port 8081 or the next free one.",
+        show_default=False,
+    ),
+]
+
+Schemas = Annotated[
+    Path | None,
+    shared("--schemas DIR", "Register the schema files in DIR; implies --schema-registry."),
+]
+
+
+def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None) -> bool | None:
+    """Whether the cluster shall have a schema registry; None when no option says so.
+
+    Of --schemas and --no-schema-registry, the one on the command line overrides the one from a
+    config file or a variable. Raises UsageError when both come from the same place.
+    """
+    if schemas is None or wish is not False:
+        return True if schemas is not None else wish
+    on, off = (_is_typed(context, name) for name in ("schemas", "schema_registry"))
+    if on == off:
+        raise UsageError("--schemas and --no-schema-registry cannot be used together",
+                         "schemas are registered in the registry",
+                         f"kcluster {context.info_name} --help", 2)  # fmt: skip
+    return on
+
+
+def _is_typed(context: typer.Context, name: str) -> bool:
+    source = context.get_parameter_source(name)
+    return source is not None and source.name == "COMMANDLINE"
+
 
 def sign_in(context: typer.Context, auth: str | None, no_auth: bool) -> tuple[str, ...] | None:
     """The mechanisms of --auth; none with --no-auth, and None when neither is given.
@@ -75,8 +111,7 @@ def sign_in(context: typer.Context, auth: str | None, no_auth: bool) -> tuple[st
     UsageError when the command line has both, and for unknown mechanisms.
     """
     if no_auth:
-        source = context.get_parameter_source("auth")
-        if source is not None and source.name == "COMMANDLINE":
+        if _is_typed(context, "auth"):
             raise UsageError("--auth and --no-auth cannot be used together",
                              "the one requires a sign-in, and the other ends it",
                              "kcluster up --auth scram", 2)  # fmt: skip

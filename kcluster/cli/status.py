@@ -164,6 +164,9 @@ def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
     parts: list[Any] = [head, Text(f"bootstrap {found.bootstrap}")]
     if found.security.text:
         parts.append(Text(f"security  {found.security.text}"))
+    if (registry := found.schema_registry) is not None:
+        process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
+        parts.append(Text(f"registry  {registry.url}  {registry.state}{process}"))
     parts += [Text(f"! {problem}", style="yellow") for problem in found.problems]
     parts += [Text(f"fault {_fault(fault, found.at_ms)}", style="yellow") for fault in found.faults]
     shown = found.notices if is_wide else found.notices[:NOTICES_SHOWN]

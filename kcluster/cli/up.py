@@ -38,14 +38,17 @@ from kcluster.cli.start_options import (
     NewTopics,
     NoAuth,
     Racks,
+    SchemaRegistry,
+    Schemas,
     StartTimeout,
     Tls,
     first_broker_id,
+    has_registry,
     sign_in,
 )
 from kcluster.cli.top import no_screen_because, show
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
+from kcluster.model import COORDINATOR, REGISTRY
 from kcluster.processes.launch import Launch
 
 app = typer.Typer()
@@ -99,6 +102,8 @@ def up(
     auth: Auth = None,
     no_auth: NoAuth = False,
     acls: Acls = None,
+    schema_registry: SchemaRegistry = None,
+    schemas: Schemas = None,
     dir: Path | None = option("--dir DIR", "Directory for the cluster's data."),
     detach: bool = flag(
         "-d, --detach", "Run in the background; return when the cluster accepts writes."
@@ -146,6 +151,7 @@ def up(
     kcluster up --brokers 6 --racks a,b,c
     kcluster up --containers        # for clients in containers; see docs/clients.md
     kcluster up --tls --auth scram --acls
+    kcluster up --schema-registry   # see docs/schema-registry.md
     """
     topics = [new_topic(text) for text in topic or []]
     options = broker_settings(settings(config)) if config else None
@@ -163,6 +169,11 @@ def up(
         raise UsageError("--ephemeral and --dir cannot be used together",
                          "an ephemeral cluster has a temporary directory",
                          "kcluster up --ephemeral", 2)  # fmt: skip
+    schema_registry = has_registry(context, schema_registry, schemas)
+    if schemas is not None:
+        from kcluster.processes.schemas import checked_directory
+
+        schemas = checked_directory(schemas) if schema_registry else None
     has_screen = not (no_tui or detach or output.is_quiet()) and not no_screen_because()
     request = {
         "type": "Up",
@@ -187,8 +198,9 @@ def up(
         "has_tls": tls,
         "mechanisms": sign_in(context, auth, no_auth),
         "has_acls": acls,
+        "has_registry": schema_registry,
     }
-    starting = _Up(request, topics, has_screen=has_screen, metrics_port=metrics)
+    starting = _Up(request, topics, schemas, has_screen=has_screen, metrics_port=metrics)
     code = starting.run(ahead.take())
     if has_screen and not code and not starting.is_stopped:
         show(cluster)
@@ -202,6 +214,7 @@ class _Up:
         self,
         request: dict[str, Any],
         topics: list[tuple[str, int, int]],
+        schemas: Path | None,
         *,
         has_screen: bool,
         metrics_port: int | None,
@@ -209,9 +222,11 @@ class _Up:
         self._request = request
         self._metrics_port = metrics_port
         self._exit_code = 0
-        """Exit code once the cluster is up. Not 0 when metrics cannot be served."""
+        """Exit code once the cluster is up. Not 0 when metrics cannot be served, or schemas
+        cannot be registered."""
         self._name: str = request["name"]
         self._topics = topics
+        self._schemas = schemas
         self._has_screen = has_screen
         """Whether the screen opens next. The cluster then runs in the background, and the user
         decides on leaving the screen whether to stop it."""
@@ -270,7 +285,8 @@ class _Up:
                 self._recovery.show(line["id"], line["done_bytes"], line["total_bytes"])
             case "ready":
                 self._recovery.end(line["id"])
-                who = "coordinator" if line["id"] == COORDINATOR else f"broker {line['id']}"
+                names = {COORDINATOR: "coordinator", REGISTRY: "registry"}
+                who = names.get(line["id"]) or f"broker {line['id']}"
                 output.tick(f"{who:<12} {line['text']:<16} {line['elapsed_ms']:>6.0f} ms")
             case "up":
                 self._is_up = True
@@ -280,6 +296,7 @@ class _Up:
                 output.data(line["bootstrap"])
                 for note in line["notes"]:
                     output.note(note)
+                self._register_schemas()
                 self._serve_metrics()
                 self._hints()
             case "stopped":
@@ -303,6 +320,20 @@ class _Up:
         from kcluster.cli.topic import create_topics
 
         create_topics(self._name, self._topics)
+
+    def _register_schemas(self) -> None:
+        if self._schemas is None:
+            return
+        from kcluster.model import counted
+        from kcluster.processes.schemas import register
+
+        try:
+            count = register(self._name, self._schemas)
+            output.note(f"registered {counted(count, 'schema')} from {self._schemas}")
+        except UsageError as problem:
+            # The cluster is up, so this error does not end the command.
+            output.error(problem)
+            self._exit_code = problem.exit_code
 
     def _serve_metrics(self) -> None:
         if self._metrics_port is None:
@@ -329,6 +360,7 @@ class _Up:
         self._is_up = True
         self._create_topics()
         output.data(running["bootstrap"])
+        self._register_schemas()
         self._serve_metrics()
         return self._exit_code
 

@@ -268,11 +268,12 @@ def open_socket(
     two do not accept each other."""
     access = Access(security) if security is not None else None
     while True:
+        sign_in = access.sign_in() if access is not None else None
         opened = socket.create_connection(address, timeout_s)
         if access is None:
             return opened
         try:
-            return _secured(opened, address[0], access)
+            return secured(opened, address[0], access, sign_in)
         except OtherMechanism as other:
             if not access.accepts(other):
                 raise not_accepted(address, other, access.user) from None
@@ -280,12 +281,14 @@ def open_socket(
             raise not_accepted(address, error, access.user) from None
 
 
-def _secured(opened: socket.socket, host: str, access: Access) -> socket.socket:
+def secured(
+    opened: socket.socket, host: str, access: Access, sign_in: SignIn | None
+) -> socket.socket:
+    """Do the TLS handshake and this sign-in on a blocking socket, which an error closes."""
     try:
         if access.is_encrypted:
             opened = encrypted = access.encrypted(opened, host)
             encrypted.do_handshake()
-        sign_in = access.sign_in()
         request = None if sign_in is None else sign_in.begin()
         while sign_in is not None and request is not None:
             opened.sendall(request)

@@ -151,6 +151,11 @@ class AsyncCluster:
         return self._cluster.directory
 
     @property
+    def schema_registry_url(self) -> str:
+        """See `Cluster.schema_registry_url`."""
+        return self._cluster.schema_registry_url
+
+    @property
     def fault(self) -> AsyncFaults:
         """Breaks parts of the cluster whose processes keep running."""
         return AsyncFaults(self._cluster.fault, self._calls)

@@ -23,6 +23,7 @@ from kcluster.forks import watch
 from kcluster.model import counted
 from kcluster.processes import certificates
 from kcluster.processes.launch import Launch
+from kcluster.processes.schemas import checked_directory, register
 from kcluster.processes.snapshot_files import list_snapshots
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up
 from kcluster.supervisor_client.find import read_cluster
@@ -65,6 +66,8 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         tls: bool | None = None,
         auth: str | None = None,
         acls: bool | None = None,
+        schema_registry: bool | None = None,
+        schemas: str | Path | None = None,
         directory: str | Path | None = None,
         timeout: float = WAIT_S,
     ) -> None:
@@ -75,6 +78,8 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         start."""
         if brokers < 1:
             raise ArgumentError(f"a cluster needs at least 1 broker, not {brokers}")
+        if schemas is not None and schema_registry is False:
+            raise ArgumentError("schemas cannot be registered with schema_registry=False")
         if name is None and directory is not None:
             known = read_cluster(Path(directory))
             name = known.name if known is not None else None
@@ -82,6 +87,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         self._is_ephemeral = directory is None
         self._place = unclosed.caller()
         with worded_for(self._reader):
+            self.schemas = None if schemas is None else checked_directory(schemas)
             up = c.Up(
                 self.name,
                 None if directory is None else str(Path(directory).expanduser().resolve()),
@@ -99,6 +105,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
                 has_tls=tls,
                 mechanisms=None if auth is None else parse_mechanisms(auth),
                 has_acls=acls,
+                has_registry=True if schemas is not None else schema_registry,
                 reader=self._reader,
             )
             self._launch = Launch()
@@ -112,6 +119,14 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
                 self._is_open = False
                 self._launch.close()
                 raise
+        try:
+            self._register_schemas()
+        except BaseException:
+            self.close()
+            raise
+
+    schemas: Path | None = None
+    """The directory with the schemas that are registered at the start and after each reset."""
 
     _is_owner = True
     """Whether the cluster was started by this object, and ends with it."""
@@ -131,6 +146,10 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
                     what = f"cluster {self.name} is already running"
                     raise UsageError(what, f"its data is in {directory}", command(name="OTHER"))
         raise UsageError("the supervisor ended before the cluster was up")
+
+    def _register_schemas(self) -> None:
+        if self.schemas is not None:
+            register(self.name, self.schemas)
 
     # --- the end --------------------------------------------------------------------------
 
@@ -208,8 +227,8 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
 
     def reset(self) -> None:
         """Bring the cluster back to the state of a new one: all processes run, and there are no
-        faults, topics, consumer groups, quotas and changed configs. Only its clock stays as it is.
-        No other thread may use this object meanwhile."""
+        faults, topics, consumer groups, quotas and changed configs, and only the schemas of
+        `schemas`. Only its clock stays as it is. No other thread may use this object meanwhile."""
         self._control.command(c.Heal())
         self.start()
         image = self.image()
@@ -222,6 +241,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
                 self.security_dir, certificates.hosts_of(file), certificates.addresses_of(file)
             )
         self._forget()
+        self._register_schemas()
 
     # --- time -----------------------------------------------------------------------------
 

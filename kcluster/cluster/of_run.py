@@ -27,6 +27,8 @@ class Run(msgspec.Struct, frozen=True):
     """The directory of the cluster."""
     topics: list[tuple[str, int, int]]
     """The names, partitions and replicas of the options `--topic`; -1 for the default number."""
+    schemas: str = ""
+    """The directory of the option `--schemas`, if that was given."""
 
 
 class ClusterOfRun(Cluster):
@@ -46,6 +48,7 @@ class ClusterOfRun(Cluster):
             )
         self.name, self.bootstrap = found.name, found.bootstrap
         self._run = run
+        self.schemas = Path(run.schemas) if run.schemas else None
         self._is_ephemeral = self._is_open = True
         self._reach(found)
         watch(self)

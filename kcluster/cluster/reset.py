@@ -3,6 +3,7 @@
     faults                                      end
     processes that have ended or are paused     run again
     topics, with `__consumer_offsets`           are deleted, and with them all consumer groups
+    the topic `_schemas`                        is deleted, and with it all schemas
     configs of brokers and groups, quotas       have their defaults again
     ACLs, users and certificates                are those of a new cluster
 

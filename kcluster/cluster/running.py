@@ -50,6 +50,14 @@ class RunningCluster(OfOneProcess):
         """The directory of the certificates and passwords. Clients need its file `ca.pem`."""
         return security_dir(self.directory)
 
+    @property
+    def schema_registry_url(self) -> str:
+        """The URL of the schema registry. Raises UsageError when the cluster has none."""
+        if not self._registry_url:
+            what = f"cluster {self.name} has no schema registry"
+            raise UsageError(what, "", "Cluster(schema_registry=True)", 2)
+        return self._registry_url
+
     def _file(self) -> ClusterFile:
         """The present content of cluster.json."""
         found = read_cluster(self.directory)
@@ -60,6 +68,7 @@ class RunningCluster(OfOneProcess):
         """Use the running cluster that this file describes."""
         self.security = found.security
         self.host, self.port = found.local_host, found.brokers[0].port
+        self._registry_url = found.registry_url
         self._first_id = found.first_id
         self._supervisor = found.control_endpoint, found.name, found.supervisor_pid
         self._local = threading.local()

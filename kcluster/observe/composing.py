@@ -165,6 +165,7 @@ def compose(
         image.clock.ahead_ms if image is not None else 0,
         _topic_settings(image) if image is not None else {},
         description.security,
+        schema_registry=description.registry,
     )
 
 

@@ -48,6 +48,9 @@ def problems(
             elif info.state.id not in answered:
                 found.append(f"{name} runs but does not answer: see its log")
     found = partition_problems(partitions, [*found, *shortages])
+    if (registry := description.registry) is not None and registry.state != "running":
+        how = f"down ({registry.last_end})" if registry.state != "starting" else registry.state
+        found.append(f"the schema registry is {how}")
     if image is None:
         found.append("leaders and ISRs are unknown: no process could be asked for the metadata")
     return found

@@ -14,6 +14,7 @@ import msgspec
 from kcluster.model import NO_LEADER
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire import monitoring
+from kcluster.wire.control import RegistryStatus
 from kcluster.wire.faults import ActiveFault
 from kcluster.wire.security import Security
 
@@ -211,6 +212,8 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     security: Security = Security()
     external: ExternalStatus | None = None
     """None for a cluster that kcluster runs on this machine."""
+    schema_registry: RegistryStatus | None = None
+    """None when kcluster runs no schema registry for this cluster."""
 
     @property
     def is_healthy(self) -> bool:

@@ -13,8 +13,10 @@ Start of a cluster
     directories     decides which directory a cluster uses; links lead there from its name, and
                     mounts tells whether its disk is mounted
     broker_ports    the ids, ports and racks of the brokers; ports reserves the ports
+    registry_port   the port and the listening sockets of the schema registry
     listeners       the sockets of each broker
     sockets         the directory with unix sockets
+    schemas         registers the files of `--schemas` when the cluster is up
     temporary       the directories of ephemeral clusters
 
 Supervisor
@@ -27,6 +29,8 @@ Supervisor
     chronicle       describes events; journal writes them to disk
     deletion_watch  notices when sockets or the cluster's directory are deleted
     compactors      starts compactor processes
+    registry_process
+                    starts, watches and ends the schema registry
     small_files     replaces small files atomically, and opens log files
     power_failure   takes unsynced data from a process that has ended
     snapshots       saves and restores the state of the cluster; snapshot_files has the files
@@ -34,7 +38,7 @@ Supervisor
 Servers
     zygote          forks the server processes; spawner is the supervisor's side of it
     server          the common part of all server processes
-    broker, coordinator, compactor
+    broker, coordinator, compactor, registry
     survival        whether a broker may have lost records when it last ended
     inherited       undoes what a process inherits from the program that has started the cluster
     recovering      reports the progress of log recovery

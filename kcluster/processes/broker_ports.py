@@ -65,7 +65,7 @@ class BrokerPorts:
         ids = [broker.id for broker in brokers]
         while len(ids) < count:
             ids.append(max(ids, default=cluster.first_id - 1) + 1)
-        others = self._ports_of_others(cluster)
+        others = self.ports_of_others(cluster)
         if wants_others:
             for broker in brokers:
                 others.update(ports_of(cluster, broker.port))
@@ -199,7 +199,7 @@ class BrokerPorts:
                     self._kept_ports.give_up(port)
 
     def _free_after(self, cluster: ClusterFile, port: int) -> int:
-        taken = self._ports_of_others(cluster)
+        taken = self.ports_of_others(cluster)
         for broker in cluster.brokers:
             taken.update(ports_of(cluster, broker.port))
         for candidate in range(port + 1, 65536):
@@ -217,13 +217,15 @@ class BrokerPorts:
                 return False
         return True
 
-    def _ports_of_others(self, cluster: ClusterFile) -> set[int]:
+    def ports_of_others(self, cluster: ClusterFile) -> set[int]:
+        """The ports that other clusters have stored, whether they run or not."""
         ports = set()
         for name, directory in list_clusters():
             if name != cluster.name:
                 with contextlib.suppress(UsageError):
                     other = read_cluster(directory)
                     if other is not None:
+                        ports.add(other.registry_port)
                         for broker in other.brokers:
                             ports.update(ports_of(other, broker.port))
         return ports

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, UsageError
-from kcluster.model import COORDINATOR, process_meant
+from kcluster.model import COORDINATOR, REGISTRY, process_meant
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.clock import ClockCommands
 from kcluster.processes.server import FAULT_INJECTION, has_faulty_disks
@@ -160,6 +160,7 @@ class Commands:
             cluster.first_id,
             supervisor.faults.shown,
             cluster.security,
+            supervisor.registry.status() if supervisor.registry is not None else None,
         )
 
     # --- commands -------------------------------------------------------------------------
@@ -319,6 +320,10 @@ class Commands:
         stopped += [process.id for process in failed]
         if stopped:
             await self._start(c.Start(stopped, command.timeout_ms))
+        if is_all and (registry := supervisor.registry) is not None and supervisor.phase == "up":
+            registry.start()
+            deadline = now_ms() + command.timeout_ms
+            await supervisor.ready(registry.process, deadline, command.timeout_ms)
         ids = [process.id for process in paused] + stopped
         return c.Done(ids, faults=[each.shown for each in healed])
 
@@ -399,6 +404,9 @@ class Commands:
         supervisor, process = self._supervisor, failed.process
         coordinator = supervisor.processes[COORDINATOR]
         what = f"{process_names([process.id])} did not start"
+        if process.id == REGISTRY:
+            what = "the schema registry did not start"
+            return c.Refused(what, failed.reason, self._hint("logs registry"))
         if faults := supervisor.faults.of(process.id):
             why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
             return c.Refused(what, why, self._hint(f"heal {faults[0].number}"))

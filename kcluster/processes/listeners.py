@@ -46,6 +46,11 @@ def binds(cluster: ClusterFile, port: int) -> list[Bind]:
     return found
 
 
+def all_hosts(cluster: ClusterFile) -> list[str]:
+    """The addresses on which any listener of the brokers listens."""
+    return _expanded([*cluster.hosts, *cluster.bridges, *(each.host for each in cluster.listeners)])
+
+
 def _binds(hosts: Sequence[str], port: int, advertise: str, port_offset: int) -> list[Bind]:
     """The sockets of one listener."""
     hosts = _expanded(hosts)
@@ -280,6 +285,10 @@ def _warnings(cluster: ClusterFile, who: str) -> list[str]:
     if readable and not security.has_tls:
         found.append(
             f"without --tls, the network can read what clients sign in with by {readable[0]}"
+        )
+    if cluster.registry_port and not security.has_tls:
+        found.append(
+            "without --tls, the network can read what clients of the registry sign in with"
         )
     return found
 

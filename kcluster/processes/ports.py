@@ -73,9 +73,10 @@ def _claim(name: str) -> socket.socket | BinaryIO:
     return file
 
 
-def port_problem(host: str, port: int) -> str | None:
+def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | None:
     """Why a broker could not listen there, or None. An address that this machine does not have is
-    no problem, because brokers skip it.
+    no problem, because brokers skip it. `names_holder` looks for the process that has the port,
+    which takes long.
 
     Linux refuses an address when another program listens on the wildcard, and the other way round.
     macOS lets both listen (in_pcbbind in bsd/netinet/in_pcb.c of xnu), and each would get some of
@@ -85,7 +86,7 @@ def port_problem(host: str, port: int) -> str | None:
         if error is None or error.errno in ABSENT:
             continue
         if error.errno == errno.EADDRINUSE:
-            return f"is in use{port_holder(port)}"
+            return f"is in use{port_holder(port) if names_holder else ''}"
         return f"cannot be used on {each}: {error.strerror}"
     return None
 

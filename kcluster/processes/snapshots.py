@@ -174,6 +174,8 @@ class Snapshots:
         supervisor = self._supervisor
         for id in supervisor.processes:
             supervisor.cancel_restart(id)
+        if supervisor.registry is not None:
+            await supervisor.registry.kill()
         while running := [id for id, process in supervisor.processes.items() if _is_there(process)]:
             for id in running:
                 supervisor.processes[id].commanded_end = "killed"

@@ -28,6 +28,7 @@ from kcluster.processes.control_server import ControlServer
 from kcluster.processes.deletion_watch import DeletionWatch
 from kcluster.processes.links import InUse
 from kcluster.processes.listeners import checked_listeners, listen_as_asked, notes
+from kcluster.processes.registry_process import check_installed
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.small_files import open_log
 from kcluster.processes.spawner import Spawner
@@ -220,6 +221,9 @@ def _claim(up: c.Up) -> Workdir:
         cluster.options = up.options if up.options is not None else cluster.options
         cluster.transport = up.transport if up.transport is not None else cluster.transport
         cluster.security = _security(up, cluster)
+        has_registry = bool(cluster.registry_port) if up.has_registry is None else up.has_registry
+        if has_registry:
+            check_installed()
         if cluster.security.has_tls:
             # This can take long, and another program could take a port that was chosen before it.
             certificates.prepare(
@@ -229,6 +233,10 @@ def _claim(up: c.Up) -> Workdir:
             )
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
         workdir.set_up_brokers(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
+        if has_registry:
+            workdir.set_up_registry(is_any_port=up.is_any_port)
+        else:
+            cluster.registry_port = 0
         cluster.supervisor_pid = os.getpid()
         cluster.control_endpoint = ""
         workdir.open_sockets()
@@ -307,6 +315,7 @@ def _differences(up: c.Up, cluster: ClusterFile) -> list[str]:
             ",".join(cluster.security.mechanisms) or "none",
         ),
         ("acls", up.has_acls, cluster.security.has_acls),
+        ("schema-registry", up.has_registry, bool(cluster.registry_port)),
         ("racks", _racks(up), ",".join(broker.rack for broker in cluster.brokers)),
         ("ephemeral", up.is_ephemeral or None, cluster.is_ephemeral),
         ("fresh", up.is_fresh or None, False),
@@ -365,6 +374,8 @@ async def _supervise(
         shown = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
         if cluster.security.text:
             shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
+        if cluster.registry_url:
+            shown.insert(0, f"schema registry: {cluster.registry_url}")
         directory = str(workdir.directory)
         starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=shown))
     except StartFailed as failed:

@@ -36,6 +36,7 @@ from kcluster.processes.faults import Faults
 from kcluster.processes.journal import Journal
 from kcluster.processes.listeners import binds
 from kcluster.processes.metadata_requests import MetadataRequests
+from kcluster.processes.registry_process import RegistryProcess
 from kcluster.processes.server import ServerArguments
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.spawner import Spawner
@@ -105,6 +106,7 @@ class Supervisor:
             self._compaction_ended,
             at_once=max(1, platform.processors() // 2),
         )
+        self.registry = RegistryProcess(self, spawner) if workdir.cluster.registry_port else None
         self._restarts: dict[int, asyncio.TimerHandle] = {}
         self._power_losses: dict[int, asyncio.Task[None]] = {}
         self._resumes: dict[int, asyncio.TimerHandle] = {}
@@ -136,6 +138,9 @@ class Supervisor:
         started = [process for id, process in self.processes.items() if id not in ended]
         # Without the shield, a cancelled start could leave a process whose pid is not recorded.
         await asyncio.shield(asyncio.gather(*map(self.launch, started)))
+        if self.registry is not None:
+            self.registry.start()
+            started.append(self.registry.process)
         await asyncio.gather(*(self.ready(process, deadline, timeout_ms) for process in started))
         await self.metadata.until_all_led(now_ms() + LED_TIMEOUT_MS)
         self.phase = "up"
@@ -153,6 +158,8 @@ class Supervisor:
         self._restarts.clear()
         for process in self.processes.values():
             process.commanded_end = process.commanded_end or "stopped"
+        if self.registry is not None:
+            await self.registry.kill()
         if is_forced:
             self._kill_all()
         else:
@@ -189,7 +196,7 @@ class Supervisor:
         # The broker recovers its logs, so no compactor may still work in its directory.
         await self.compactors.wait_ended([process.id])
         await self.power_is_lost(process.id)
-        arguments = self._arguments(process)
+        arguments = self.arguments(process)
         entry = ENTRIES["coordinator" if process.id == COORDINATOR else "broker"]
         process.fork_is_risky = self._spawner.fork_is_risky
         try:
@@ -217,8 +224,8 @@ class Supervisor:
         self.on_ready(process)
         self.waiting.changed(process.id)
 
-    def _arguments(self, process: ServerProcess) -> ServerArguments:
-        """The arguments for the current incarnation."""
+    def arguments(self, process: ServerProcess, endpoint: str = "") -> ServerArguments:
+        """The arguments for the current incarnation. `endpoint` replaces its address on the bus."""
         cluster = self.workdir.cluster
         broker = next((broker for broker in cluster.brokers if broker.id == process.id), None)
         return ServerArguments(
@@ -226,7 +233,7 @@ class Supervisor:
             incarnation=process.incarnation,
             data_dir=str(self.workdir.data_dir(process.id)),
             log_path=str(self.workdir.log_path(process.id)),
-            endpoint=self.workdir.endpoint(process.id, process.incarnation),
+            endpoint=endpoint or self.workdir.endpoint(process.id, process.incarnation),
             supervisor=ProcessState(
                 SUPERVISOR, self.incarnation, self.bus.endpoint, os.getpid(), "running"
             ),
@@ -242,7 +249,7 @@ class Supervisor:
         )
 
     def _begin_compaction(self, id: int) -> None:
-        self.spawn(self.compactors.fork(id, self._arguments(self.processes[id])))
+        self.spawn(self.compactors.fork(id, self.arguments(self.processes[id])))
 
     def _compaction_ended(self, id: int, incarnation: int, number: int, status: int) -> None:
         process = self.processes.get(id)

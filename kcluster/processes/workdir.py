@@ -25,11 +25,12 @@ from pathlib import Path
 import msgspec
 
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR, SUPERVISOR
+from kcluster.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.processes.broker_ports import FIRST_PORT, BrokerPorts
 from kcluster.processes.directories import adopt, check_owner, check_usable, find_place
 from kcluster.processes.links import InUse, forget_link, record_link, remember_disk
-from kcluster.processes.small_files import replace_file
+from kcluster.processes.registry_port import RegistryPort, is_free
+from kcluster.processes.small_files import replace_file, write_secret
 from kcluster.processes.snapshot_files import PASSWORDS, SNAPSHOTS, tidy
 from kcluster.processes.sockets import (
     SocketDirectory,
@@ -53,7 +54,9 @@ from kcluster.supervisor_client.find import (
     refuse_saved,
     security_dir,
 )
+from kcluster.supervisor_client.passwords import make_password, registry_token_file
 from kcluster.supervisor_client.wording import command
+from kcluster.wire.security import Security
 from kcluster.world import platform
 from kcluster.world.disk import delete_tree
 
@@ -77,6 +80,9 @@ process do not need an fsync."""
 
 SERVERS_END_S = 5
 """How long servers may take to end after their supervisor was killed."""
+
+REGISTRY_END_S = 0.5
+"""How much later than the servers the schema registry may end."""
 
 
 class Workdir:
@@ -109,6 +115,7 @@ class Workdir:
         self._is_fresh = False
         self._sockets: SocketDirectory | None = None
         self._broker_ports = BrokerPorts()
+        self.registry_port = RegistryPort()
         self._next_incarnation = cluster.incarnations_reserved
 
     # --- taking and leaving ---------------------------------------------------------------
@@ -181,6 +188,11 @@ class Workdir:
                         f"kcluster down --force -c {self.cluster.name}",
                     )
                 time.sleep(0.005)
+        deadline = time.monotonic() + REGISTRY_END_S
+        while known.registry_port and not is_free(known, known.registry_port):
+            if time.monotonic() > deadline:
+                return  # another program has the port
+            time.sleep(0.005)
 
     def settle(self) -> None:
         """Write the cluster to disk, because its start goes ahead. Before this call, nothing in the
@@ -193,6 +205,8 @@ class Workdir:
             for data_dir in self.directory.glob("broker-*"):
                 distrust(data_dir)
         (self.directory / "logs").mkdir(exist_ok=True)
+        if self.cluster.registry_port and self.cluster.security != Security():
+            write_secret(registry_token_file(self.security_dir), make_password().encode())
         self.save()
         if not is_same_place(self.directory, data_home() / self.cluster.name):
             record_link(self.cluster.name, self.directory)
@@ -292,6 +306,7 @@ class Workdir:
 
     def _let_go(self) -> None:
         self._broker_ports.close()
+        self.registry_port.close()
         os.close(self._directory_fd)
         os.close(self._lock_fd)
 
@@ -331,6 +346,14 @@ class Workdir:
             wants_others=self.original is not None,
             racks=racks,
         )
+
+    def set_up_registry(self, *, is_any_port: bool) -> None:
+        """Listen on the port of the schema registry: see `RegistryPort.set_up`."""
+        others = self._broker_ports.ports_of_others(self.cluster)
+        if self.original is not None:  # the stored port is that of the original
+            others.add(self.cluster.registry_port)
+            self.cluster.registry_port = 0
+        self.registry_port.set_up(self.cluster, others, is_any_port=is_any_port)
 
     def add_broker(self, rack: str | None = None) -> BrokerEntry:
         """Add a broker: see `BrokerPorts.add`."""
@@ -378,8 +401,8 @@ class Workdir:
 
 
 def process_name(process_id: int) -> str:
-    """The name of a process for users: "coordinator", "broker-2" or "supervisor"."""
-    names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor"}
+    """The name of a process: "coordinator", "broker-2", "supervisor" or "registry"."""
+    names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor", REGISTRY: "registry"}
     return names.get(process_id) or f"broker-{process_id}"
 
 

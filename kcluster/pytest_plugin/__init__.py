@@ -41,12 +41,22 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="Properties file of a Kafka client with the login for the existing Kafka, and with its"
         " address if --kcluster-bootstrap is not given.",
     )
+    group.addoption(
+        "--kcluster-schema-registry",
+        metavar="URL",
+        help="The schema registry of the existing Kafka. Without it, tests that use one are"
+        " skipped.",
+    )
     # Before pytest 8.4, options were text.
     number: Any = "int" if pytest.version_tuple >= (8, 4) else None
     parser.addini("kcluster_brokers", "Number of brokers of a cluster.", type=number, default=3)
     parser.addini(
         "kcluster_config", "Broker configs of all clusters, as NAME=VALUE lines.", type="linelist"
     )
+    parser.addini(
+        "kcluster_schema_registry", "Whether clusters have a schema registry.", type="bool"
+    )
+    parser.addini("kcluster_schemas", "Directory with the schemas that all clusters begin with.")
 
 
 def pytest_configure(config: pytest.Config) -> None:

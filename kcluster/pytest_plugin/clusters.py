@@ -51,6 +51,11 @@ class Clusters:
             "brokers": int(config.getini("kcluster_brokers")),
             "config": dict(map(_setting, config.getini("kcluster_config"))),
         }
+        if config.getini("kcluster_schema_registry"):
+            self._defaults["schema_registry"] = True
+        if schemas := config.getini("kcluster_schemas"):
+            beside = config.inipath.parent if config.inipath else config.rootpath
+            self._defaults["schemas"] = beside / Path(schemas).expanduser()
         self._idle: dict[str, SharedCluster] = {}
         """Shared clusters that no test uses now, by their arguments. The last used one is last."""
         self._tmp_paths = tmp_paths
@@ -72,7 +77,7 @@ class Clusters:
         """A cluster with the arguments of this test, in the state of a new one."""
         marked = _marked(test)
         if self._existing is not None:
-            if marked:
+            if marked and not (self._existing.has_registry and _wants_only_registry(marked)):
                 wanted = ", ".join(
                     f"{name}={value}" for each in marked for name, value in each.items()
                 )
@@ -105,7 +110,7 @@ class Clusters:
         shared = self._idle.pop(OF_RUN, None)
         if shared is None or not shared.reset(test):
             try:
-                shared = SharedCluster(_of_run(self._defaults["config"]))
+                shared = SharedCluster(_of_run(self._defaults))
             except UsageError as error:
                 _refuse("the test cannot use the cluster of `kcluster run`", error)
         shared.know_clients()
@@ -147,12 +152,20 @@ class Clusters:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
-def _of_run(config: Mapping[str, str]) -> ClusterOfRun:
+def _of_run(defaults: Arguments) -> ClusterOfRun:
     """Connect to the cluster of `kcluster run`, and reset it. Raises UsageError."""
     cluster = ClusterOfRun.of_environment()
     assert cluster is not None
     try:
-        _check_configs(cluster, config)
+        _check_configs(cluster, defaults["config"])
+        wants_registry = "schema_registry" in defaults or "schemas" in defaults
+        if wants_registry and not cluster.client_settings().registry_url:
+            raise UsageError(
+                "it was started without a schema registry",
+                "the configuration of pytest asks for one",
+                "kcluster run --schema-registry -- COMMAND",
+            )
+        cluster.schemas = cluster.schemas or defaults.get("schemas")
         cluster.reset()
     except UsageError:
         cluster.close()
@@ -184,7 +197,7 @@ def _existing(config: pytest.Config) -> ExistingKafka | None:
     # A test may have changed the current directory.
     path = config.invocation_params.dir / Path(file).expanduser() if file else None
     try:
-        kafka = ExistingKafka(bootstrap, path)
+        kafka = ExistingKafka(bootstrap, path, config.getoption("kcluster_schema_registry") or "")
         kafka.own_admin.ids()
     except UsageError as error:
         if file:
@@ -216,6 +229,10 @@ def _marked(test: pytest.Item) -> list[Arguments]:
     return [_by_name(mark.args, mark.kwargs) for mark in test.iter_markers("kcluster")][::-1]
 
 
+def _wants_only_registry(marked: Sequence[Arguments]) -> bool:
+    return all(each == {"schema_registry": True} for each in marked)
+
+
 def _by_name(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
     return dict(zip(("brokers", "config"), given, strict=False)) | dict(named)
 
@@ -223,7 +240,10 @@ def _by_name(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
 def _combined(*all_: Arguments) -> Arguments:
     """Later arguments replace earlier ones, and later broker configs replace the same configs."""
     config = {name: value for each in all_ for name, value in (each.get("config") or {}).items()}
-    return {name: value for each in all_ for name, value in each.items()} | {"config": config}
+    combined = {name: value for each in all_ for name, value in each.items()} | {"config": config}
+    if combined.get("schema_registry") is False:
+        combined.pop("schemas", None)
+    return combined
 
 
 def _refuse(what: str, error: UsageError) -> NoReturn:

@@ -14,6 +14,7 @@ import shlex
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -58,7 +59,9 @@ class ExistingKafka(Cluster):
 
     _is_owner = False
 
-    def __init__(self, bootstrap: str | None, client_config: Path | None = None) -> None:
+    def __init__(
+        self, bootstrap: str | None, client_config: Path | None = None, registry_url: str = ""
+    ) -> None:
         """`client_config` is a properties file with the login, and with the addresses if
         `bootstrap` is None. Raises UsageError when it cannot be followed."""
         login: ClientSecurity | None = None
@@ -76,6 +79,8 @@ class ExistingKafka(Cluster):
                 "pytest --kcluster-bootstrap HOST:PORT",
             )
         self._login: Final = login
+        self._registry_url = registry_url
+        self.has_registry = bool(registry_url)
         addresses = parse_bootstrap(bootstrap)
         # Not all client libraries take an address that begins with a protocol.
         self.name = self.bootstrap = ",".join(address_text(*each) for each in addresses)
@@ -90,6 +95,10 @@ class ExistingKafka(Cluster):
 
     def __repr__(self) -> str:
         return f"ExistingKafka({self.bootstrap!r})"
+
+    @property
+    def schema_registry_url(self) -> str:
+        return self._registry_url or skip("the test needs --kcluster-schema-registry URL")
 
     def _connect(self) -> Connections:
         return Connections(lambda: skip(BREAKS), self.bootstrap, self._login)
@@ -110,8 +119,9 @@ class ExistingKafka(Cluster):
         if user is not None:
             skip(USERS)
         if self._login is None:
-            return ClientSettings(self.bootstrap)
-        return settings_of(self.bootstrap, self._login, Path(self._files.name))
+            return ClientSettings(self.bootstrap, registry_url=self._registry_url)
+        found = settings_of(self.bootstrap, self._login, Path(self._files.name))
+        return replace(found, registry_url=self._registry_url)
 
     @cached_property
     def _files(self) -> TemporaryDirectory[str]:

@@ -10,6 +10,7 @@ Server
     topic        reads and appends records
     store        keeps the state equal to the topic
     server       HTTP
+    access       TLS, sign-in and ACLs of a cluster's own registry
 
 Client
 client        requests to any registry

@@ -27,7 +27,9 @@ from kcluster.client.security import ClientSecurity
 from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from kcluster.model import printable
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
-from kcluster.supervisor_client.find import running_cluster
+from kcluster.supervisor_client.find import locate, running_cluster, security_dir
+from kcluster.supervisor_client.passwords import registry_token_file
+from kcluster.wire.security import Security
 
 TIMEOUT_S: Final = 30.0
 
@@ -302,7 +304,14 @@ class _Level(msgspec.Struct):
 
 
 def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:
-    """A client for the registry of a running cluster of this machine; None if it has none. It signs
-    in as `local_login` does."""
-    url = running_cluster(cluster).registry_url
-    return RegistryClient(url, local_login(cluster, user)[1]) if url else None
+    """A client for the registry of a running cluster of this machine; None if it has none. With
+    `user`, it signs in as `local_login` does; otherwise it may do everything, as the owner."""
+    found = running_cluster(cluster)
+    if not found.registry_url:
+        return None
+    if user is not None or found.security == Security():
+        return RegistryClient(found.registry_url, local_login(cluster, user)[1])
+    files = security_dir(locate(cluster))
+    ca = str(files / "ca.pem") if found.security.has_tls else ""
+    owner = ClientSecurity(ca=ca, token_file=str(registry_token_file(files)))
+    return RegistryClient(found.registry_url, owner)

@@ -43,7 +43,8 @@ SMALL_BODY_BYTES: Final = 64 << 10
 LARGE_BODIES_MAX: Final = 4
 """How many bodies above SMALL_BODY_BYTES are in memory at a time. Other requests wait."""
 
-Check = Callable[[str | None, bool], None]
+Check = Callable[[str | None, bool, socket.socket], None]
+Tls = Callable[[], ssl.SSLContext]
 
 _log = logging.getLogger("kcluster.registry")
 
@@ -52,14 +53,15 @@ def serve(
     listeners: Sequence[socket.socket],
     connect: Callable[[], Target],
     *,
-    tls: ssl.SSLContext | None = None,
+    tls: Tls | None = None,
     check: Check | None = None,
     on_ready: Callable[[], object] = lambda: None,
 ) -> NoReturn:
     """Answer requests on sockets that listen already.
 
-    `connect` returns the cluster that has `_schemas`. `check(authorization, is_write)` gets that
-    header of each request, and raises RegistryError to refuse the request."""
+    `connect` returns the cluster that has `_schemas`. `tls` returns the settings for each new
+    connection. `check(authorization, is_write, connection)` gets that header of each request, and
+    raises RegistryError to refuse the request."""
     server = Server(Store(connect), tls, check)
     free = threading.Semaphore(CONNECTIONS_MAX)
 
@@ -90,7 +92,7 @@ def serve(
 class Server:
     """What the connections share."""
 
-    def __init__(self, store: Store, tls: ssl.SSLContext | None, check: Check | None) -> None:
+    def __init__(self, store: Store, tls: Tls | None, check: Check | None) -> None:
         self.store, self.tls, self.check = store, tls, check
         self.large_bodies = threading.Semaphore(LARGE_BODIES_MAX)
 
@@ -103,7 +105,8 @@ class Server:
             if is_tls:
                 if self.tls is None:
                     return
-                connection = stack.enter_context(self.tls.wrap_socket(connection, server_side=True))
+                encrypted = self.tls().wrap_socket(connection, server_side=True)
+                connection = stack.enter_context(encrypted)
             _Connection(connection, self, lacks_tls=self.tls is not None and not is_tls).handle()
 
 
@@ -198,7 +201,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             message = "A web page cannot change the registry, and this request has an Origin."
             raise RegistryError(Code.NOT_PERMITTED, message)
         if self._server.check is not None:
-            self._server.check(self.headers.get("Authorization"), is_write)
+            self._server.check(self.headers.get("Authorization"), is_write, self._socket)
         answer = self._server.store.answer(
             route.needs, lambda subjects: route.decide(subjects, request)
         )

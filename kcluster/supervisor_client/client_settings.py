@@ -43,6 +43,8 @@ class ClientSettings:
     """The password of the key, if it is encrypted. Keys that kcluster makes are not."""
     checks_host: bool = True
     """Whether the broker's certificate has to name the host to which the client connects."""
+    registry_url: str = ""
+    """The URL of the schema registry; empty when the cluster has none."""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -63,6 +65,42 @@ class ClientSettings:
             found["KAFKA_SASL_MECHANISM"] = self.mechanism
         if self.user:
             found |= {"KAFKA_SASL_USERNAME": self.user, "KAFKA_SASL_PASSWORD": self.password}
+        if self.registry_url:
+            found["SCHEMA_REGISTRY_URL"] = self.registry_url
+            if self.user:
+                found["SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"] = self._user_info
+        return found
+
+    @property
+    def _user_info(self) -> str:
+        return f"{self.user}:{self.password}"
+
+    @property
+    def schema_registry(self) -> dict[str, str]:
+        """For `SchemaRegistryClient` of confluent-kafka. Empty when there is no registry."""
+        if not self.registry_url:
+            return {}
+        found = {"url": self.registry_url}
+        if self.ca_file:
+            found["ssl.ca.location"] = self.ca_file
+        if self.certificate:
+            found["ssl.certificate.location"] = self.certificate
+        if self.user:
+            found["basic.auth.user.info"] = self._user_info
+        return found
+
+    @property
+    def java_registry(self) -> dict[str, str]:
+        """What Confluent's serializers for Java need besides `java`. Empty without a registry."""
+        if not self.registry_url:
+            return {}
+        found = {"schema.registry.url": self.registry_url}
+        for name, value in self.java.items():
+            if name.startswith("ssl."):
+                found[f"schema.registry.{name}"] = value
+        if self.user:
+            found["basic.auth.credentials.source"] = "USER_INFO"
+            found["basic.auth.user.info"] = self._user_info
         return found
 
     @property
@@ -160,7 +198,7 @@ def client_settings(
     Raises UsageError when kcluster has neither a password nor a certificate for this user."""
     security = cluster.security
     secrets = security_dir(directory)
-    found = ClientSettings(cluster.bootstrap, security.protocol)
+    found = ClientSettings(cluster.bootstrap, security.protocol, registry_url=cluster.registry_url)
     if security.has_tls:
         found = replace(found, ca_file=str(secrets / "ca.pem"))
         certificate = certificate_file(secrets, user) if user is not None else None

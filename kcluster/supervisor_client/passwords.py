@@ -28,6 +28,11 @@ _PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ01234567
 _PLAIN_INSIDE = _PLAIN | {"."}
 
 
+def registry_token_file(security_dir: Path) -> Path:
+    """The file with the token that lets the owner of a cluster do everything in its registry."""
+    return security_dir / "registry.token"
+
+
 def password_file(security_dir: Path, user: str) -> Path:
     """The file for this user's password. Characters that could lead to another file are replaced,
     as in a URL."""

@@ -57,6 +57,7 @@ OPTIONS: Final = {
     "tls": Words("--tls", "--tls", "tls"),
     "auth": Words("--auth", "--auth", "auth"),
     "acls": Words("--acls", "--acls", "acls"),
+    "schemas": Words("--schemas", "--schemas", "schemas"),
     "timeout": Words("--timeout", "--timeout", "timeout"),
 }
 

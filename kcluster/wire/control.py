@@ -68,6 +68,8 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     mechanisms: tuple[str, ...] | None = None
     """The SASL mechanisms; an empty tuple ends the sign-in."""
     has_acls: bool | None = None
+    has_registry: bool | None = None
+    """Whether the cluster has a schema registry."""
     reader: Literal["up", "run", "python"] = "up"
     """In whose words a refusal names options: see `supervisor_client/wording.py`."""
 
@@ -79,7 +81,7 @@ class Progress(msgspec.Struct, frozen=True, tag=True):
     """waiting (until another supervisor has started or stopped the cluster), recovering, ready, up
     or stopped."""
     id: int = -1
-    """The process that the event is about: a broker's id, COORDINATOR, or -1 for none."""
+    """The process that the event is about: a broker's id, COORDINATOR, REGISTRY, or -1."""
     text: str = ""
     elapsed_ms: float = 0.0
     """Time since the request was read."""
@@ -191,7 +193,8 @@ class SetFault(msgspec.Struct, frozen=True, tag=True):
 
 class Heal(msgspec.Struct, frozen=True, tag=True):
     """End faults. Brokers whose logs they have stopped are restarted. Without `numbers`, all faults
-    end, all paused processes continue, and all brokers with stopped logs are restarted."""
+    end, all paused processes continue, and all brokers with stopped logs are restarted,
+    as is a schema registry that has ended."""
 
     numbers: list[int] = []
     timeout_ms: int = 30_000
@@ -299,6 +302,22 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     """While a broker recovers its logs: (bytes recovered, total bytes)."""
 
 
+class RegistryStatus(msgspec.Struct, frozen=True):
+    """The schema registry. The JSON output of `kcluster status` has these fields."""
+
+    url: str
+    state: str
+    """starting, running, stopped or failed."""
+    pid: int | None = None
+    rss: int = 0
+    """Bytes."""
+    cpu_ms: int = 0
+    starts: int = 0
+    since_ms: int = 0
+    """Wall clock time of the last change of `state`."""
+    last_end: str = ""
+
+
 class Description(msgspec.Struct, frozen=True, tag=True):
     name: str
     directory: str
@@ -318,6 +337,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     """The first broker id of the cluster."""
     faults: list[ActiveFault] = []
     security: Security = Security()
+    registry: RegistryStatus | None = None
 
 
 class Moment(msgspec.Struct, frozen=True):

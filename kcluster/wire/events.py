@@ -18,6 +18,9 @@ NO_BROKER = -1
 FAULT_EVENTS = frozenset({"FaultSet", "FaultHealed", "FaultEnded"})
 """Events about the beginning and the end of a fault."""
 
+REGISTRY_EVENTS = frozenset({"RegistryStarted", "RegistryReady", "RegistryDied"})
+"""Events about the process of the schema registry."""
+
 TYPES = {
     "chaos": "faults that commands caused",
     "process": "processes that started, were ready, or ended",
@@ -74,6 +77,8 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
             return self.topic if self.partition < 0 else f"{self.topic}-{self.partition}"
         if self.event in FAULT_EVENTS:
             return f"fault {self.fields.get('fault')}"
+        if self.event in REGISTRY_EVENTS:
+            return "registry"
         about = self.process if self.broker == NO_BROKER else self.broker
         names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor"}
         return names.get(about) or f"broker {about}"

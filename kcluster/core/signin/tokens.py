@@ -66,6 +66,11 @@ def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
     return user, min(ends_ms, LATEST_END_MS)
 
 
+def user_in(token: str, user_claim: str) -> str:
+    """The user in a token that a broker has accepted."""
+    return str(_json(token.split(".")[1])[user_claim]).strip(BLANKS)
+
+
 def _read_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tuple[str, int]:
     """Kafka allows no difference between clocks here, and ignores `nbf`, `iss` and `aud`."""
     ends_ms, issued_ms = _time_ms(claims, "exp"), _time_ms(claims, "iat")

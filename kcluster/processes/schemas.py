@@ -1,0 +1,31 @@
+"""Registers the schema files of `--schemas DIR`, in the program that has started the cluster."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from kcluster.errors import UsageError
+from kcluster.supervisor_client.wording import option
+
+
+def checked_directory(given: str | Path) -> Path:
+    """The absolute path. Raises UsageError when it is not a directory, before a cluster starts."""
+    path = Path(given).expanduser().resolve()
+    if not path.is_dir():
+        raise UsageError(
+            f"{option('schemas')} {given}: there is no such directory",
+            "it has to be a directory with schema files, such as orders-value.avsc",
+            exit_code=2,
+        )
+    return path
+
+
+def register(cluster: str, directory: Path) -> int:
+    """Returns the number of schemas. Raises UsageError when one is refused."""
+    from kcluster.registry.client import local_registry  # noqa: PLC0415 - rarely needed
+    from kcluster.registry.schema_files import register_directory  # noqa: PLC0415
+
+    client = local_registry(cluster)
+    assert client is not None
+    with client:
+        return len(register_directory(client, directory))

@@ -1,0 +1,210 @@
+"""Decides who may use the registry of a cluster with TLS, sign-in or ACLs.
+
+    Basic user:password, Bearer token    a broker checks them: the registry signs in with them
+    a client certificate                 names the user, where the brokers ask for one
+    the owner's token                    may do everything, as kcluster's commands may
+
+The ACLs of the topic `_schemas` then decide, for this user and the caller's address, as they do in
+a broker. Nothing is cached, so a changed password or ACL counts from the next request on.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import re
+import secrets
+import socket
+import ssl
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from kcluster.client.access import Access, secured
+from kcluster.client.admin import Admin
+from kcluster.client.security import ClientSecurity
+from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
+from kcluster.client_core.mechanisms import Refused
+from kcluster.client_core.operations import refuse
+from kcluster.client_core.sign_in import SignIn
+from kcluster.config.principal_rules import parse_rules, user_of
+from kcluster.config.settings import Settings
+from kcluster.core.metadata.acls import Acls, Authorizer, Client
+from kcluster.core.signin.tokens import user_in
+from kcluster.errors import KclusterError
+from kcluster.model import COORDINATOR
+from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.topic import TOPIC
+from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.find import ClusterFile, security_dir
+from kcluster.supervisor_client.listeners import local_host
+from kcluster.supervisor_client.passwords import registry_token_file
+from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
+from kcluster.wire.certificate_names import subject_of
+from kcluster.wire.messages.describe_acls import DescribeAclsRequest
+from kcluster.wire.security import ANONYMOUS
+from kcluster.world.handshakes import Certificates
+
+BROKER_S: Final = 3
+"""How long the registry waits for each answer of a broker."""
+
+_TOKEN: Final = re.compile(r"[A-Za-z0-9._~+/-]+=*")
+"""RFC 6750, section 2.1."""
+
+
+class Gate:
+    """The TLS settings of a registry, and the check of each request. Threads can share it."""
+
+    def __init__(self, directory: Path, cluster: ClusterFile) -> None:
+        """Raises OSError when the cluster's certificate cannot be used."""
+        self._cluster = cluster
+        self._settings = Settings(cluster.options)
+        security, files = cluster.security, security_dir(directory)
+        self._owner = registry_token_file(files).read_bytes()
+        # As in a broker, clients that sign in show no certificate.
+        asks = security.has_tls and not security.mechanisms
+        self._client_auth = self._settings.text("ssl.client.auth") if asks else "none"
+        self.tls: Callable[[], ssl.SSLContext] | None = None
+        """Returns the settings for a new connection, with the present certificate."""
+        if security.has_tls:
+            # `check` requires the certificate, because the owner has none.
+            wish = "none" if self._client_auth == "none" else "requested"
+            self.tls = Certificates(files, wish).context
+        ca = str(files / "ca.pem") if security.has_tls and security.mechanisms else ""
+        self._to_brokers = Access(ClientSecurity(ca=ca, checks_host=False))
+        self._control = ControlClient(cluster.control_endpoint, cluster.name)
+        self._admin: Admin | None = None
+        self._admin_lock = threading.Lock()
+
+    def check(self, authorization: str | None, is_write: bool, connection: socket.socket) -> None:
+        """Raises RegistryError unless the caller at the other end of `connection` may do this."""
+        scheme, _, value = (authorization or "").strip().partition(" ")
+        scheme, value = scheme.lower(), value.strip()
+        if scheme == "bearer" and hmac.compare_digest(value.encode(), self._owner):
+            return
+        security = self._cluster.security
+        try:
+            if security.mechanisms:
+                user = self._signed_in(scheme, value)
+            else:
+                user = self._certified(connection)
+            if security.has_acls:
+                operation = Operation.WRITE if is_write else Operation.READ
+                self._check_right(Client(user, connection.getpeername()[0]), operation)
+        except RegistryError:
+            raise
+        except KclusterError as error:
+            raise RegistryError(
+                Code.STORE_FAILED, f"The brokers cannot be asked: {error}"
+            ) from None
+
+    # --- who calls ------------------------------------------------------------------------
+
+    def _certified(self, connection: socket.socket) -> str:
+        """The user in a cluster without sign-in."""
+        shown = connection.getpeercert(True) if isinstance(connection, ssl.SSLSocket) else None
+        if shown is None:
+            if self._client_auth == "required":
+                raise _unknown("This registry wants a client certificate.")
+            return ANONYMOUS
+        try:
+            rules = parse_rules(self._settings.text("ssl.principal.mapping.rules"))
+            return user_of(rules, subject_of(shown))
+        except ValueError as error:
+            raise _unknown(f"The client certificate names no user: {error}") from None
+
+    def _signed_in(self, scheme: str, value: str) -> str:
+        """The user whose password or token a broker has accepted."""
+        offered = self._cluster.security.mechanisms
+        with_password = [name for name in offered if name in WITH_PASSWORD]
+        if scheme == "basic" and with_password:
+            user, password = _user_and_password(value)
+            if not user.isascii() and PLAIN in offered:
+                with_password = [PLAIN]  # SCRAM refuses such a name
+            # A user need not have a password for each mechanism.
+            for name in with_password:
+                if self._refusal(Credentials(name, user, password)) is None:
+                    return user
+            raise _unknown("The user or the password is wrong.")
+        if scheme == "bearer" and OAUTHBEARER in offered:
+            if not _TOKEN.fullmatch(value):
+                raise _unknown("The token is empty, or has characters that no token has.")
+            if (why := self._refusal(Credentials(OAUTHBEARER, token=value))) is not None:
+                raise _unknown(f"The token is refused: {why}")
+            return user_in(value, self._settings.text("sasl.oauthbearer.sub.claim.name"))
+        ways = ["a user and a password (Basic)"] if with_password else []
+        ways += ["a token (Bearer)"] if OAUTHBEARER in offered else []
+        raise _unknown(f"This registry wants {' or '.join(ways)}.")
+
+    def _refusal(self, credentials: Credentials) -> str | None:
+        """Why the first broker that answers refuses these credentials. None if it accepts them."""
+        host, why = local_host(self._cluster.hosts[0]), "no broker runs"
+        for info in self._control.describe().processes:
+            if info.state.id == COORDINATOR or info.state.state != "running":
+                continue
+            sign_in = SignIn(credentials, secrets.token_urlsafe(24), "kcluster-registry")
+            try:
+                opened = socket.create_connection((host, info.port), BROKER_S)
+                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                secured(opened, host, self._to_brokers, sign_in).close()
+                return None
+            except Refused as error:
+                return str(error)
+            except (OSError, KclusterError) as error:
+                why = f"broker {info.state.id}: {error}"
+        raise RegistryError(Code.STORE_FAILED, f"The sign-in cannot be checked: {why}")
+
+    # --- what the caller may do -----------------------------------------------------------
+
+    def _check_right(self, client: Client, operation: Operation) -> None:
+        authorizer = Authorizer(
+            self._settings.text("super.users"),
+            self._settings.bool("allow.everyone.if.no.acl.found"),
+        )
+        if authorizer.is_super_user(client.user):
+            return
+        if not authorizer.allows(self._acls(), client, operation, Resource.TOPIC, TOPIC):
+            raise RegistryError(
+                Code.NOT_PERMITTED,
+                f"User {client.user} needs the right {operation.name} on the topic {TOPIC}.",
+            )
+
+    def _acls(self) -> Acls:
+        """The ACLs that apply to the topic, whether it exists or not."""
+        request = DescribeAclsRequest(
+            resource_type_filter=Resource.TOPIC,
+            resource_name_filter=TOPIC,
+            pattern_type_filter=Pattern.MATCH,
+            principal_filter=None,
+            host_filter=None,
+            operation=Operation.ANY,
+            permission_type=Permission.ANY,
+        )
+        with self._admin_lock:
+            if self._admin is None:
+                self._admin = Admin(cluster=self._cluster.name, timeout_ms=BROKER_S * 1000)
+            response = self._admin.ask(request)
+        refuse(response.error_code, response.error_message)
+        acls = Acls()
+        for resource in response.resources:
+            about = Resource.TOPIC, Pattern(resource.pattern_type), resource.resource_name
+            for each in resource.acls:
+                right = Operation(each.operation), Permission(each.permission_type)
+                acls.add(Acl(*about, each.principal, each.host, *right))
+        return acls
+
+
+def _user_and_password(value: str) -> tuple[str, str]:
+    """Reads the value of the scheme Basic (RFC 7617). Raises RegistryError."""
+    try:
+        user, _, password = base64.b64decode(value, validate=True).decode().partition(":")
+    except ValueError:
+        user = password = ""
+    if not user or not password or "\0" in user + password:
+        raise _unknown("Basic needs USER:PASSWORD in UTF-8 and base64.")
+    return user, password
+
+
+def _unknown(why: str) -> RegistryError:
+    return RegistryError(Code.NOT_SIGNED_IN, why)
