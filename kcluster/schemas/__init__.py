@@ -15,6 +15,7 @@ avro_logical_types  decimals, dates and times as text
 JSON Schema
 json_schema      the class
 json_text        reads and writes JSON without changing numbers
+json_patterns    regular expressions that match in linear time
 json_nodes       checks a schema of any draft, and resolves its `$ref`
 json_comparison  whether one schema allows the values of another
 json_validation  whether a value fits a schema

@@ -16,11 +16,12 @@ import operator
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import zip_longest
 from typing import Any, Final
 
-from kcluster.schemas.json_nodes import TYPES, Node, compile_pattern, step_to
+from kcluster.schemas import json_patterns
+from kcluster.schemas.json_nodes import TYPES, Node, step_to
 from kcluster.schemas.json_text import is_multiple, write
 
 STEPS_MAX: Final = 500_000
@@ -64,6 +65,7 @@ _IMPLIED_BY: Final = {
 
 _UNIONS: Final = ("anyOf", "oneOf")
 _COMBINED: Final = ("allOf", *_UNIONS)
+_NESTED: Final = (*_COMBINED, "object", "array", "not")
 
 
 @dataclass(frozen=True, eq=False)
@@ -90,8 +92,11 @@ class _Shape:
 _Pair = tuple[_Shape, _Shape]
 """The reader and the writer."""
 
-_Findings = Iterator[tuple[Node, str, str] | _Pair]
-"""Reasons, each with a node and a step from it, and the pairs that must also be compatible."""
+_Reason = tuple[Node, str, str | Callable[[], str]]
+"""A node, a step from it, and a text. A text that quotes values is only made if it is shown."""
+
+_Findings = Iterator[_Reason | _Pair]
+"""The pairs among them must also be compatible."""
 
 
 class _TooManySteps(Exception):
@@ -121,17 +126,15 @@ class _Comparison:
         again: dict[_Pair, None] = {}
         while self._new or again:
             pair = self._current = self._new.pop() if self._new else again.popitem()[0]
-            if pair not in self._refuted and not all(
-                len(finding) == 2 and self._holds(finding) for finding in self._compare(*pair)
-            ):
-                self._refuted.add(pair)
-                again.update(dict.fromkeys(self._askers[pair]))
-            if not self._new and not again and root in self._refuted:
-                # A refuted pair may have further parts, about which nobody has asked yet.
-                reasons = self._reasons(root)
-                if not self._new:
-                    return reasons
-        return []
+            if pair not in self._refuted:
+                # The list also asks about the parts after a refuted one, whose reasons are needed.
+                verdicts = [
+                    len(found) == 2 and self._holds(found) for found in self._compare(*pair)
+                ]
+                if not all(verdicts):
+                    self._refuted.add(pair)
+                    again.update(dict.fromkeys(self._askers[pair]))
+        return [] if self._holds(root) else self._reasons(root)
 
     def _reasons(self, root: _Pair) -> list[str]:
         reasons: dict[str, None] = {}
@@ -141,7 +144,8 @@ class _Comparison:
                 if len(finding) == 3:
                     node, step, reason = finding
                     if len(reasons) < REASONS_MAX:
-                        reasons[f"{_short(node.place + step, 300)}: {reason}"] = None
+                        text = reason if isinstance(reason, str) else reason()
+                        reasons[f"{_short(node.place + step, 300)}: {text}"] = None
                 elif not self._holds(finding) and finding not in seen:
                     seen.add(finding)
                     pairs.append(finding)
@@ -150,6 +154,9 @@ class _Comparison:
     def _holds(self, pair: _Pair) -> bool:
         """Whether the pair is compatible, as far as is known."""
         self._spend(1)
+        reader, writer = pair
+        if reader.kind not in _NESTED and writer.kind not in _COMBINED:
+            return next(self._compare(reader, writer), None) is None
         if pair in self._refuted:
             return False
         if pair not in self._askers:
@@ -190,11 +197,11 @@ class _Comparison:
         elif writer.kind not in (reader.kind, "integer" if kind == "number" else kind):
             # Kafka Connect has changed the type with which it describes decimals.
             if not new.get("connect.type") == old.get("connect.type") == "bytes":
-                yield new, "", f"the reader has {_named(reader)}, the writer {_named(writer)}"
+                yield new, "", partial(_differ, reader, writer)
         elif kind in ("enum", "const"):
             self._spend(len(writer.values) // 10)
             if lost := [value for key, value in writer.values.items() if key not in reader.values]:
-                yield new, f"/{kind}", f"the reader lacks the writer's {_shown(*lost[:10])}"
+                yield new, f"/{kind}", lambda: f"the reader lacks the writer's {_shown(*lost[:10])}"
         elif kind == "not":
             if not self._holds(self._pair(old["not"], new["not"])):
                 yield new, "/not", "the reader excludes values that the writer does not exclude"
@@ -202,8 +209,7 @@ class _Comparison:
             for word, allows in _LIMITS[kind].items():
                 limit = new.get(word, False)
                 if limit is not False and not (word in old and allows(limit, old[word])):
-                    before = _shown(old[word]) if word in old else "no such limit"
-                    yield new, f"/{word}", f"the reader has {_shown(limit)}, the writer {before}"
+                    yield new, f"/{word}", partial(_stricter, limit, old.get(word))
             if kind == "object":
                 yield from self._properties(new, old)
                 yield from self._dependencies(new, old)
@@ -214,7 +220,7 @@ class _Comparison:
 
     def _combined(self, reader: _Shape, writer: _Shape) -> _Findings:
         new, old = self._members(reader), self._members(writer)
-        node, problem = reader.node, f"the reader has {_named(reader)}, the writer {_named(writer)}"
+        node, problem = reader.node, partial(_differ, reader, writer)
         if writer.kind not in _COMBINED:
             if len(new) == 1:
                 yield new[0], writer
@@ -282,6 +288,7 @@ class _Comparison:
         required = set(new.get("required", ()))
         required -= theirs.keys() & old.get("required", ())
         for name in ours | theirs:
+            self._spend(len(name) // 500)
             step = step_to("properties", name)
             reader, writer = ours.get(name), theirs.get(name)
             is_unchecked = not reader and writer is None and _is_open(old, "Properties")
@@ -299,7 +306,7 @@ class _Comparison:
             for pattern, schema in lacking.get("patternProperties", {}).items():
                 matches = self._matches(pattern, name)
                 if matches is None:
-                    yield new, step, f"RE2 cannot tell whether {_shown(pattern)} matches this name"
+                    yield new, step, "RE2 cannot tell whether the patternProperties match this name"
                 if matches:
                     cover = schema
                     break
@@ -355,7 +362,7 @@ class _Comparison:
             before = old.get("dependentRequired", {}).get(name, ())
             self._spend(1 + (len(needed) + len(before)) // 10)
             if added := sorted(set(needed).difference(before)):
-                yield new, "", f"only the reader requires {_shown(*added)} with {_shown(name)}"
+                yield new, "", partial(_depends, name, added)
         for name, reader in new.get("dependentSchemas", {}).items():
             if (writer := old.get("dependentSchemas", {}).get(name)) is None:
                 self._spend(1)
@@ -364,15 +371,15 @@ class _Comparison:
                 yield self._pair(reader, writer)
 
     def _matches(self, pattern: str, name: str) -> bool | None:
-        """None if the pattern needs backtracking, which can take exponential time."""
+        """None if RE2 refuses the pattern. Other engines can take exponential time."""
         if pattern not in self._patterns:
-            self._spend(STEPS_MAX // 500)
-            self._patterns[pattern] = compile_pattern(pattern)
+            self._spend(2000 + 50 * min(len(pattern), json_patterns.PATTERN_CHARS_MAX))
+            self._patterns[pattern] = json_patterns.compiled(pattern)
         compiled = self._patterns[pattern]
-        if isinstance(compiled, str):
+        if compiled is None:
             self._spend(1)
             return None
-        self._spend(2 + len(name) * compiled.programsize // 500)
+        self._spend(2 + len(name) * compiled.programsize // 200)
         return compiled.search(name.encode(errors="replace")) is not None
 
 
@@ -411,6 +418,20 @@ def _is_open(node: Node, what: str) -> bool:
 
 def _has_default(node: Node) -> bool:
     return "default" in node or "default" in (node.target or ())
+
+
+def _differ(reader: _Shape, writer: _Shape) -> str:
+    return f"the reader has {_named(reader)}, the writer {_named(writer)}"
+
+
+def _stricter(limit: object, before: object) -> str:
+    return (
+        f"the reader has {_shown(limit)}, the writer {'none' if before is None else _shown(before)}"
+    )
+
+
+def _depends(name: str, added: list[str]) -> str:
+    return f"only the reader requires {_shown(*added)} if {_shown(name)} is present"
 
 
 def _named(shape: _Shape) -> str:

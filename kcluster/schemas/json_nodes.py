@@ -15,24 +15,24 @@ from decimal import Decimal
 from typing import Any, Final
 from urllib.parse import unquote, urljoin
 
-import re2
-
+from kcluster.schemas.json_patterns import is_balanced
 from kcluster.schemas.json_text import write
 from kcluster.schemas.schema import InvalidSchema
 
-PATTERN_CHARS_MAX: Final = 50_000
-"""How long all different patterns of a schema can be together."""
+SUBSCHEMAS_MAX: Final = 50_000
+"""The limit includes the subschemas of references."""
 
 ADDRESS_CHARS_MAX: Final = 2_000
 TYPES: Final = ("null", "boolean", "integer", "number", "string", "array", "object")
 
 _META_SCHEMA: Final = re.compile(r"https?://json-schema\.org/draft[-/](0[467]|2019|2020)\b")
-_SYNTAX_ERRORS: Final = ("missing ", "unexpected )", "trailing \\", "no argument for repetition")
-"""The errors of RE2 that every dialect has. Its others concern features such as lookahead."""
 
 
 def _is_number(value: object) -> bool:
-    return isinstance(value, int | Decimal) and not isinstance(value, bool)
+    """Arithmetic with longer numbers is slow. The largest float has 309 digits."""
+    return (
+        isinstance(value, int | Decimal) and not isinstance(value, bool) and len(str(value)) < 400
+    )
 
 
 def _is_count(value: Any) -> bool:
@@ -150,20 +150,6 @@ def step_to(*keys: object) -> str:
     return "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in keys)
 
 
-def compile_pattern(pattern: str, memory_bytes: int = 1 << 19) -> Any:
-    """The pattern for RE2, which matches in linear time, or the reason why RE2 refuses it."""
-    options = re2.Options()
-    options.max_mem = memory_bytes
-    options.log_errors = False
-    pattern = re.sub(
-        r"\\u([0-9a-fA-F]{4})|\\.", lambda m: rf"\x{{{m[1]}}}" if m[1] else m[0], pattern
-    )
-    try:
-        return re2.compile(pattern.encode(errors="replace"), options)
-    except re2.error as error:
-        return str(error.args[0].decode(errors="replace"))
-
-
 class Graph:
     """Raises InvalidSchema. With `missing`, the names of absent references go there instead."""
 
@@ -176,8 +162,7 @@ class Graph:
         self._named: dict[tuple[Document, str], tuple[Node, _Scope]] = {}
         self._outside: dict[Document, dict[str, tuple[str, Document]]] = {}
         self._links: list[tuple[Node, str, _Scope]] = []
-        self._patterns: set[str] = set()
-        self._pattern_chars = 0
+        self._count = 0
         self.root, _ = self._open(document, "")
         for node, address, scope in self._links:  # The list grows while references are opened.
             node.target = self._resolve(node, address, scope)
@@ -196,6 +181,9 @@ class Graph:
     def _load(self, source: Any, parent: Node | None, step: str, scope: _Scope) -> Node:
         if isinstance(source, dict) and id(source) in self._nodes:
             return self._nodes[id(source)]
+        self._count += 1
+        if self._count > SUBSCHEMAS_MAX:
+            raise InvalidSchema(f"the schema has more than {SUBSCHEMAS_MAX:,} subschemas")
         node = Node(source, parent, step)
         _check(node, "", source, _SCHEMA)
         if isinstance(source, bool):
@@ -218,9 +206,11 @@ class Graph:
                 value = [self._load(v, node, f"{at}/{i}", scope) for i, v in enumerate(value)]
             elif kind == _MAP:
                 value = {k: self._load(v, node, at + step_to(k), scope) for k, v in value.items()}
-            if word in ("pattern", "patternProperties"):
-                for pattern in [value] if word == "pattern" else value:
-                    self._check_pattern(pattern, node, at)
+            patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
+            if wrong := [pattern for pattern in patterns if not is_balanced(pattern)]:
+                raise InvalidSchema(
+                    f"{node.place}{at}: {write(wrong[0]):.60} has unpaired brackets"
+                )
             if word in ("$anchor", "$dynamicAnchor"):
                 self._named[scope.document, f"{scope.base}#{value}"] = node, scope
             elif word in ("$ref", "$dynamicRef", "$recursiveRef"):
@@ -234,17 +224,6 @@ class Graph:
             for word in node.keys() - {"default"}:
                 del node[word]
         return node
-
-    def _check_pattern(self, pattern: str, node: Node, at: str) -> None:
-        if pattern in self._patterns:
-            return
-        self._patterns.add(pattern)
-        self._pattern_chars += len(pattern)
-        if self._pattern_chars > PATTERN_CHARS_MAX:
-            raise InvalidSchema(f"the patterns have more than {PATTERN_CHARS_MAX:,} characters")
-        error = compile_pattern(pattern, memory_bytes=1)  # RE2 then parses it and stops.
-        if isinstance(error, str) and error.startswith(_SYNTAX_ERRORS) and "[^]" not in pattern:
-            raise InvalidSchema(f"{node.place}{at} is not a regular expression: {error}")
 
     def _resolve(self, node: Node, address: str, scope: _Scope) -> Node:
         name = address.partition("#")[0]

@@ -14,8 +14,8 @@ from jsonschema import Draft202012Validator, ValidationError, validators
 from jsonschema.exceptions import best_match
 from referencing import Registry, Resource
 
-from kcluster.schemas import json_text
-from kcluster.schemas.json_nodes import Graph, compile_pattern, step_to
+from kcluster.schemas import json_patterns, json_text
+from kcluster.schemas.json_nodes import Graph, step_to
 from kcluster.schemas.schema import InvalidValue
 
 REFS_MIN: Final = 20_000
@@ -59,8 +59,8 @@ def _number(text: str) -> int | Decimal:
 def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator[Any]:
     """Python's `re` evaluates only what RE2 lacks, such as lookahead, since it can be slow."""
     if isinstance(value, str):
-        compiled = compile_pattern(pattern)
-        if isinstance(compiled, str):
+        compiled = json_patterns.compiled(pattern)
+        if compiled is None:
             found = re.search(pattern, value)
         else:
             found = compiled.search(value.encode(errors="replace"))
