@@ -9,8 +9,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from kcluster.cli import output
 from kcluster.client_core.places import Consumed
 from kcluster.errors import EXIT_USAGE, UsageError
@@ -37,12 +35,8 @@ class Decoder:
         return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
 
     def json_line(self, consumed: Consumed) -> bytes:
-        more = {
-            name: msgspec.Raw(found)
-            for name, is_key in (("key_decoded", True), ("decoded", False))
-            if (found := self._json(consumed, is_key=is_key))
-        }
-        return json_line(consumed, more)
+        found = {part: self._json(consumed, is_key=part == "key") for part in ("key", "value")}
+        return json_line(consumed, {part: text for part, text in found.items() if text})
 
     def _json(self, consumed: Consumed, *, is_key: bool) -> bytes | None:
         record = consumed.record

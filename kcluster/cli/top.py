@@ -11,13 +11,22 @@ from typing import TYPE_CHECKING
 import typer
 
 from kcluster.cli import login, output
-from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, SaveAs, milliseconds
+from kcluster.cli.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Decodes,
+    RegistryUrl,
+    SaveAs,
+    milliseconds,
+)
 from kcluster.cli.parameters import flag, option
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
+    from kcluster.registry.client import RegistryClient
     from kcluster.tui.feeds import LoadFeed
 
 app = typer.Typer()
@@ -35,6 +44,8 @@ IS_TAB = "KCLUSTER_TAB" in os.environ
 def top(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
+    registry: RegistryUrl = None,
+    decode: Decodes = True,
     save: SaveAs = None,
     read_only: bool = flag("--read-only", "Disable the keys that change the cluster."),
     allow_changes: bool = flag(
@@ -74,7 +85,8 @@ def top(
     if read_only and allow_changes:
         why = "the one disables the keys that the other enables"
         raise UsageError("--read-only cannot be used with --allow-changes", why, "", 2)
-    cluster, external = login.external(cluster, bootstrap, None if IS_TAB else save)
+    name = cluster
+    cluster, external = login.external(name, bootstrap, None if IS_TAB else save, registry)
     problem = "" if web or IS_TAB else no_screen_because()
     if problem:
         raise UsageError(
@@ -86,6 +98,7 @@ def top(
         running_cluster(cluster)
     else:
         read_only = not allow_changes
+    client = login.registry(name, bootstrap, registry) if decode else None
     if web and not IS_TAB:
         from kcluster.cli.top_web import serve
 
@@ -96,6 +109,7 @@ def top(
     show(
         cluster,
         external=external,
+        registry=client,
         is_read_only=read_only,
         interval_ms=interval_ms,
         is_ascii=ascii,
@@ -116,6 +130,7 @@ def show(
     cluster: str,
     *,
     external: Target | None = None,
+    registry: RegistryClient | None = None,
     is_read_only: bool = False,
     interval_ms: int = 250,
     is_ascii: bool = False,
@@ -124,7 +139,7 @@ def show(
 ) -> None:
     """Show the screen until the user leaves it, then stop the cluster if the user chose that.
     `first` is the name of the page that is shown first. With `external`, the screen shows that
-    cluster, and `cluster` is only its title."""
+    cluster, and `cluster` is only its title. With `registry`, it decodes keys and values."""
     for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
@@ -141,7 +156,9 @@ def show(
         from kcluster.tui.start import Opening
 
         palette = DARK if background is None else fitting(background.colour())
-        opening = Opening(watch, palette, is_read_only=is_read_only, is_ascii=is_ascii)
+        opening = Opening(
+            watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
+        )
         with FirstPicture() as picture:
             if first == "Overview" and not IS_TAB:
                 opening.draw(picture)

@@ -17,7 +17,7 @@ from typing import Any
 
 import typer
 
-from kcluster.cli import ahead, defaults, output
+from kcluster.cli import ahead, defaults, login, output
 from kcluster.cli.broker_settings import broker_settings
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -203,7 +203,7 @@ def up(
     starting = _Up(request, topics, schemas, has_screen=has_screen, metrics_port=metrics)
     code = starting.run(ahead.take())
     if has_screen and not code and not starting.is_stopped:
-        show(cluster)
+        show(cluster, registry=login.registry(cluster, None, None))
     return code
 
 

@@ -30,9 +30,9 @@ def header_list(headers: Sequence[tuple[str, bytes | None]]) -> list[dict[str, s
     return [{"name": name, **content_field("value", value)} for name, value in headers]
 
 
-def json_line(consumed: Consumed, more: Mapping[str, Any] | None = None) -> bytes:
-    """A record as a line of JSON, as `kcluster consume -o jsonl` prints it. `more` has further
-    fields."""
+def json_line(consumed: Consumed, decoded: Mapping[str, bytes] | None = None) -> bytes:
+    """A record as a line of JSON, as `kcluster consume -o jsonl` prints it. `decoded` has the JSON
+    of "key" and "value", if they have a schema."""
     record = consumed.record
     line: dict[str, Any] = {
         "topic": consumed.tp.topic,
@@ -42,8 +42,9 @@ def json_line(consumed: Consumed, more: Mapping[str, Any] | None = None) -> byte
         **content_field("key", record.key),
         **content_field("value", record.value),
     }
-    if more:
-        line.update(more)
+    if decoded:
+        for part, text in decoded.items():
+            line["key_decoded" if part == "key" else "decoded"] = msgspec.Raw(text)
     if record.headers:
         line["headers"] = {
             name: None if value is None else value.decode("utf-8", "replace")

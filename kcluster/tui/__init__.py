@@ -24,7 +24,8 @@ An external cluster, which is known only through Kafka's requests, has the same 
 what its snapshot knows, and offer the keys that `Key.only` allows.
 
 Of records, `record_reading` fetches ranges, `record_window` and `record_matches` choose them for
-the list and for a search, and `record_list` and `record_text` draw them.
+the list and for a search, `record_decoding` applies their schemas, and `record_list` and
+`record_text` draw them.
 
 Only `app`, `canvas`, `terminal` and `web.driver` use Textual. All other files can be tested without
 a terminal.

@@ -14,13 +14,14 @@ from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, left, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
-from kcluster.tui.pages.record import copy
+from kcluster.tui.pages.record import copy, decoding
 from kcluster.tui.record_reading import ABORTED, MARKER, OPEN, Part, Seen, marker_text, read_ranges
 from kcluster.tui.record_text import (
     FORMAT_NAMES,
     FORMATS,
     headers_in_one_line,
     in_one_line,
+    key_and_value,
 )
 from kcluster.tui.record_window import (
     Extent,
@@ -68,6 +69,9 @@ class RecordList(ListPage[Seen]):
         self._logs: Mapping[int, Extent] = {}
         self._offset_width = OFFSET_MIN
         self._search: Search | None = None
+        self._decode = decoding(host)
+        self._has_noted = False
+        """Whether the page has said why a record is not decoded."""
         self._has_begun = False
         self._key_width, self._headers_width = KEY_MIN, 0
         """They only grow, so that the columns do not move while records arrive."""
@@ -135,7 +139,9 @@ class RecordList(ListPage[Seen]):
         try:
             if read is None:
                 return None
-            reading = read_ranges(self._topic, read.ranges, search=self._search)
+            reading = read_ranges(
+                self._topic, read.ranges, search=self._search, decode=self._decode
+            )
             parts = self._admin().do(reading, READ_MS)
             errors = {part.error for part in parts}
             if ErrorCode.TOPIC_AUTHORIZATION_FAILED in errors:
@@ -158,7 +164,11 @@ class RecordList(ListPage[Seen]):
             return
         line = self._place(self.rows()) - self._first
         if self._took(*found):
-            self._widen(row for part in found[1] for row in part.rows)
+            rows = [row for part in found[1] for row in part.rows]
+            self._widen(rows)
+            if not self._has_noted and (odd := next((row for row in rows if row.problem), None)):
+                self._has_noted = True
+                self.view.show_note(f"offset {odd.offset}: {odd.problem}", "warn")
             # The row under the cursor stays in its line when rows are added above it.
             self._first = max(0, self._place(self.rows()) - line)
             self._plan()
@@ -166,8 +176,7 @@ class RecordList(ListPage[Seen]):
     def _widen(self, rows: Iterable[Seen]) -> None:
         for row in rows:
             if row.state != MARKER and self._key_width < KEY_MAX:
-                key = in_one_line(row.record.key, self._format, KEY_MAX, is_cut=row.is_cut)
-                self._key_width = max(self._key_width, min(KEY_MAX, width_of(key)))
+                self._key_width = max(self._key_width, min(KEY_MAX, width_of(self._key(row))))
             if row.record.headers and self._headers_width < HEADERS_MAX and row.state != MARKER:
                 headers = headers_in_one_line(row, self._format, HEADERS_MAX)
                 wide = max(len("HEADERS"), self._headers_width, width_of(headers))
@@ -205,11 +214,8 @@ class RecordList(ListPage[Seen]):
         line.add(left(self._time(record.timestamp, width), _time_width(width)) + "  ", "dim")
         if row.state == MARKER:
             return line.add(marker_text(row), "dim").line()
-        key = (
-            "" if record.key is None else in_one_line(record.key, form, KEY_MAX, is_cut=row.is_cut)
-        )
         key_width, headers_width = self._widths(width)
-        line.add(left(key, key_width) + "  ", style)
+        line.add(left(self._key(row), key_width) + "  ", style)
         if headers_width:
             headers = headers_in_one_line(row, form, headers_width)
             line.add(left(headers, headers_width) + "  ", "dim")
@@ -220,10 +226,15 @@ class RecordList(ListPage[Seen]):
         line.add(left(self._value(row, room), room), style if record.value else "dim")
         return line.add(size, "dim").line()
 
+    def _key(self, row: Seen) -> str:
+        key, _ = key_and_value(row, self._format)
+        return "" if key is None else in_one_line(key, self._format, KEY_MAX, is_cut=row.is_cut)
+
     def _value(self, row: Seen, room: int) -> str:
-        if row.record.value is None:
+        _, value = key_and_value(row, self._format)
+        if value is None:
             return "null (tombstone)"
-        return in_one_line(row.record.value, self._format, room, is_cut=row.is_cut)
+        return in_one_line(value, self._format, room, is_cut=row.is_cut)
 
     def _time(self, at_ms: int, width: int) -> str:
         """The time of day, or the date if that is another day."""

@@ -7,7 +7,7 @@ With a search, it returns only the matches, and no markers.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -70,13 +70,23 @@ class Seen:
     """OPEN, ABORTED, MARKER, or "" for an ordinary record."""
     is_cut: bool = False
     excerpt: tuple[bytes, bytes] = b"", b""
-    """The bytes of the value before a match of a search, and from the match on."""
+    """The bytes of the value, or of its JSON, before a match of a search, and from the match on."""
     order_ms: int = 0
     """The time by which it is ordered among the matches of a search."""
+    decoded: dict[str, bytes] = field(default_factory=dict)
+    """The JSON of "key" and "value", if they have a schema. It may be cut, too."""
+    schemas: tuple[str, ...] = ()
+    """A description of each of these schemas."""
+    problem: str = ""
+    """Why a key or value that names a schema is not decoded."""
 
     @property
     def offset(self) -> int:
         return self.record.offset
+
+
+Decode = Callable[[Seen], None]
+"""Sets `decoded`, `schemas` and `problem` of a record that is not cut."""
 
 
 @dataclass(slots=True)
@@ -97,7 +107,12 @@ class Part:
 
 
 def read_ranges(
-    topic: str, ranges: Sequence[Range], *, is_whole: bool = False, search: Search | None = None
+    topic: str,
+    ranges: Sequence[Range],
+    *,
+    is_whole: bool = False,
+    search: Search | None = None,
+    decode: Decode | None = None,
 ) -> Operation[list[Part]]:
     """Read these ranges. When a leader refuses or does not answer, the reading of its ranges ends
     early. `is_whole`: keep all bytes of the records."""
@@ -116,7 +131,7 @@ def read_ranges(
                 part = found[data.partition_index]
                 part.error = ErrorCode(data.error_code)
                 if not part.error and data.records:
-                    _take(part, data, search, is_whole=is_whole)
+                    _take(part, data, search, decode, is_whole=is_whole)
             # A partition gets no records when those of the others fill the response (KIP-74).
             if sum(part.next for part in some) > before:
                 advanced += filter(_goes_on, some)
@@ -159,7 +174,9 @@ def _partitions(response: object) -> Iterator[PartitionData]:
         yield from topic.partitions
 
 
-def _take(part: Part, data: PartitionData, search: Search | None, *, is_whole: bool) -> None:
+def _take(
+    part: Part, data: PartitionData, search: Search | None, decode: Decode | None, *, is_whole: bool
+) -> None:
     """Add the records of a response. Its buffer is valid only during this call."""
     buffer = data.records
     assert buffer is not None
@@ -185,10 +202,9 @@ def _take(part: Part, data: PartitionData, search: Search | None, *, is_whole: b
         for records, _ in () if search and header.is_control else read(buffer, position):
             wanted = [each for each in records if part.next <= each.offset < part.range.until]
             for record in wanted[-limit - 1 :] if part.range.keeps_last else wanted[: limit + 1]:
-                seen = _seen(part.range.partition, header, record, state, is_whole=is_whole)
-                if search and (value := record.value) and (at := search.position_in(value)) >= 0:
-                    before = value[max(0, at - EXCERPT_BYTES) : at]
-                    seen.excerpt = before, value[at : at + EXCERPT_BYTES]
+                seen = _seen(
+                    part.range.partition, header, record, state, search, decode, is_whole=is_whole
+                )
                 part.rows.append(seen)
             if len(part.rows) > limit and part.range.keeps_last:
                 part.first = part.rows[-limit - 1].offset + 1
@@ -201,15 +217,28 @@ def _take(part: Part, data: PartitionData, search: Search | None, *, is_whole: b
 
 
 def _seen(
-    partition: int, header: BatchHeader, record: Record, state: str, *, is_whole: bool
+    partition: int,
+    header: BatchHeader,
+    record: Record,
+    state: str,
+    search: Search | None,
+    decode: Decode | None,
+    *,
+    is_whole: bool,
 ) -> Seen:
     key, value, headers = record.key or b"", record.value or b"", record.headers
     size = len(key) + len(value)
     if headers:
         size += sum(len(name) + len(content or b"") for name, content in headers)
     seen = Seen(partition, record, size, len(value), header.leader_epoch, header.producer_id, state)
-    if size > KEPT_BYTES and not is_whole:
+    if decode is not None and state != MARKER:
+        decode(seen)
+    shown = seen.decoded.get("value", value)
+    if search and shown and (at := search.position_in(shown)) >= 0:
+        seen.excerpt = shown[max(0, at - EXCERPT_BYTES) : at], shown[at : at + EXCERPT_BYTES]
+    if max([size, *map(len, seen.decoded.values())]) > KEPT_BYTES and not is_whole:
         seen.is_cut = True
+        seen.decoded = {part: text[:KEPT_BYTES] for part, text in seen.decoded.items()}
         seen.record = Record(
             None if record.value is None else value[:KEPT_BYTES],
             None if record.key is None else key[:KEPT_BYTES],

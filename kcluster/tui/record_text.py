@@ -29,6 +29,13 @@ HEX_BYTES: Final = 16
 """The number of bytes in a row."""
 
 
+def key_and_value(seen: Seen, form: str) -> tuple[bytes | None, bytes | None]:
+    """What to show of a record. The formats TEXT and BYTES show what is stored, also with a
+    schema."""
+    decoded = seen.decoded if form in (AUTO, JSON) else {}
+    return decoded.get("key", seen.record.key), decoded.get("value", seen.record.value)
+
+
 def text_in(content: bytes, *, is_cut: bool = False) -> str | None:
     """The content as text, if it looks like text; otherwise None. `is_cut`: its last character may
     be incomplete."""

@@ -11,6 +11,7 @@ from kcluster.tui.view import View
 from kcluster.tui.watch_feed import WatchFeed
 
 if TYPE_CHECKING:
+    from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
     from kcluster.tui.first_picture import FirstPicture
 
@@ -26,11 +27,12 @@ class Opening:
         *,
         is_read_only: bool = False,
         is_ascii: bool = False,
+        registry: RegistryClient | None = None,
     ) -> None:
         """`watch` has been started."""
         self._watch = watch
         symbols = ASCII if is_ascii else UNICODE
-        self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external)
+        self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external, registry)
         self._view.add_history(watch.before)
 
     def draw(self, picture: FirstPicture) -> None:

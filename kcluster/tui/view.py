@@ -32,6 +32,7 @@ from kcluster.wire.events import ClusterEvent
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
     from kcluster.client.connect import Target
+    from kcluster.registry.client import RegistryClient
 
 EVENTS_MAX = 2_000
 DONE_MAX = 200
@@ -92,6 +93,8 @@ class View:
     external: Target | None = None
     """The address of a cluster that is known only through Kafka's requests, and how to sign in
     there. None for the local cluster with this `name`."""
+    registry: RegistryClient | None = None
+    """The schema registry with which keys and values are decoded."""
     snapshot: ClusterSnapshot | None = None
     problem: str = ""
     """Why there are no updates; empty while they arrive."""

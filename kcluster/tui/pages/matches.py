@@ -14,7 +14,7 @@ from kcluster.tui.page import Host
 from kcluster.tui.record_list import COPY, DENIED, FORMAT, RecordList
 from kcluster.tui.record_matches import RecordMatches
 from kcluster.tui.record_reading import EXCERPT_BYTES, Part, Seen
-from kcluster.tui.record_text import BYTES
+from kcluster.tui.record_text import BYTES, TEXT
 from kcluster.tui.record_window import CLOSE, LATEST_MS, ROWS_MAX, Read
 from kcluster.wire.record_search import Search
 
@@ -138,7 +138,8 @@ class Matches(RecordList):
         before, rest = (re.sub(r"\s", " ", each.decode(errors="replace")) for each in row.excerpt)
         before, rest = clean(before), clean(rest)
         is_visible = width_of(before + max(self._words, key=len)) < room
-        if self._format == BYTES or (is_visible and len(row.excerpt[0]) < EXCERPT_BYTES):
+        is_stored = self._format == BYTES or (self._format == TEXT and "value" in row.decoded)
+        if is_stored or (is_visible and len(row.excerpt[0]) < EXCERPT_BYTES):
             return super()._value(row, room)
         kept = max(1, room // 4, room - 1 - width_of(rest))
         before = before[-kept:]

@@ -14,8 +14,8 @@ from kcluster.tui import figures
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import EMPTY, Line, clean
 from kcluster.tui.page import Host
-from kcluster.tui.record_reading import MARKER, Range, Seen, marker_text, read_ranges
-from kcluster.tui.record_text import FORMAT_NAMES, FORMATS, in_lines
+from kcluster.tui.record_reading import MARKER, Decode, Range, Seen, marker_text, read_ranges
+from kcluster.tui.record_text import FORMAT_NAMES, FORMATS, TEXT, in_lines, key_and_value
 from kcluster.tui.scroll_page import ScrollPage
 
 READ_MS: Final = 10_000
@@ -60,7 +60,7 @@ class Record(ScrollPage):
 
     def _show(self, seen: Seen) -> None:
         self._seen, self._width, self._first = seen, 0, 0
-        if seen.is_cut:
+        if seen.is_cut or seen.problem:
             fetch_whole(self.host, self._topic, seen, self._take)
 
     def _take(self, whole: Seen) -> None:
@@ -92,18 +92,23 @@ class Record(ScrollPage):
         if seen.state == MARKER:
             yield _fact("marker", marker_text(seen))
             return
+        if seen.schemas:
+            yield _fact("schema", "; ".join(seen.schemas))
         room = max(20, width - INDENT - 1)
-        yield from _content("key", in_lines(record.key, self._format, room))
-        for name, value in record.headers:
-            yield from _content("header", in_lines(value, self._format, room), f"{clean(name)} = ")
+        if seen.problem:
+            yield from _content("schema", in_lines(seen.problem.encode(), TEXT, room))
+        key, value = key_and_value(seen, self._format)
+        yield from _content("key", in_lines(key, self._format, room))
+        for name, text in record.headers:
+            yield from _content("header", in_lines(text, self._format, room), f"{clean(name)} = ")
         yield EMPTY
-        value = record.value
         shown = value[:SHOWN_BYTES] if value is not None else None
         kind = " (a tombstone: compaction deletes the records with this key)"
         rows = list(in_lines(shown, self._format, room))
         yield from _content("value", iter(rows if value is not None else [rows[0] + kind]))
-        if seen.value_size > SHOWN_BYTES:
-            rest = figures.size(seen.value_size - SHOWN_BYTES)
+        size = seen.value_size if value is record.value else len(value or b"")
+        if size > SHOWN_BYTES:
+            rest = figures.size(size - SHOWN_BYTES)
             yield ((f"{' ' * INDENT}… and {rest} more; y copies all", "warn"),)
 
     def on_format(self) -> None:
@@ -141,6 +146,15 @@ def _partition(snapshot: ClusterSnapshot | None, topic: str, index: int) -> Part
 # --- whole records --------------------------------------------------------------------------
 
 
+def decoding(host: Host) -> Decode | None:
+    """None without a schema registry."""
+    if host.view.registry is None:
+        return None
+    from kcluster.tui.record_decoding import Decoding  # noqa: PLC0415 - only needed with a registry
+
+    return Decoding(host.view.registry)
+
+
 def fetch_whole(host: Host, topic: str, seen: Seen, then: Callable[[Seen], object]) -> None:
     """Read a record again of which only a part was kept."""
     partition = _partition(host.view.snapshot, topic, seen.partition)
@@ -151,7 +165,8 @@ def fetch_whole(host: Host, topic: str, seen: Seen, then: Callable[[Seen], objec
 
     def read() -> Seen | None:
         with host.view.admin() as admin:
-            [part] = admin.do(read_ranges(topic, [wanted], is_whole=True), READ_MS)
+            reading = read_ranges(topic, [wanted], is_whole=True, decode=decoding(host))
+            [part] = admin.do(reading, READ_MS)
         return part.rows[0] if part.rows else None
 
     def take(found: Seen | None) -> None:
@@ -170,7 +185,7 @@ def copy(host: Host, topic: str, seen: Seen) -> None:
         fetch_whole(host, topic, seen, lambda whole: copy(host, topic, whole))
         return
     tp = TopicPartition(topic, seen.partition)
-    text = json_line(Consumed(tp, seen.record)).decode().rstrip("\n")
+    text = json_line(Consumed(tp, seen.record), seen.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
         command = f"kcluster consume {topic} -p {tp.partition} --from {seen.offset} -n 1 -o jsonl"
         host.view.show_note(typed(f"too large for the clipboard; try: {command}"), "warn")
