@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -55,7 +56,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster config show
     """
-    found = sorted(_values())
+    found = sorted(map(_without_password, _values()))
     if output_format is Format.JSON:
         rows = [{"key": v.key, "value": v.value, "from": v.source} for v in found]
         output.json({"schema": 1, "values": rows})
@@ -64,6 +65,13 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
         output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
     else:
         output.note("no values are set; kcluster config path shows which files can set them")
+
+
+def _without_password(found: Value) -> Value:
+    """The URL of a schema registry may have a sign-in."""
+    if not isinstance(found.value, str):
+        return found
+    return found._replace(value=re.sub("://.*@", "://...@", found.value))
 
 
 @app.command()

@@ -160,12 +160,14 @@ class SchemaFiles:
         for version in versions:
             old, _ = self._client.parsed(self._client.version(file.subject, version))
             if old.type is not new.type:
-                found.append(f"version {version} has the type {old.type}")
+                found.append(f"Version {version} has the type {old.type}.")
                 continue
             if not level.startswith("FORWARD"):
-                found += [f"cannot read version {version}: {why}" for why in new.cannot_read(old)]
+                start = f"The new schema cannot read data of version {version}"
+                found += [f"{start}: {why}" for why in new.cannot_read(old)]
             if not level.startswith("BACKWARD"):
-                found += [f"version {version} cannot read it: {w}" for w in old.cannot_read(new)]
+                start = f"Version {version} cannot read data of the new schema"
+                found += [f"{start}: {why}" for why in old.cannot_read(new)]
         return found
 
     def _schema(self, source: _File | Entry) -> Schema:
