@@ -158,6 +158,9 @@ def _is_number(shape: str) -> bool:
 
 def _change(shape: str, other: str) -> str:
     """Confluent's name for a change of type."""
+    if shape.startswith("map ") and other.startswith("map "):
+        pairs = zip(shape.split(" ", 2), other.split(" ", 2), strict=True)
+        return next(_change(ours, theirs) for ours, theirs in pairs if ours != theirs)
     if " " not in shape + other:
         return "FIELD_SCALAR_KIND_CHANGED"
     if shape.startswith("TYPE_MESSAGE") and other.startswith("TYPE_MESSAGE"):

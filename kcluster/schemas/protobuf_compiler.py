@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import subprocess
 import tempfile
+import threading
 from collections.abc import Iterable, Iterator, MutableSequence
 from pathlib import Path
 from typing import Final
@@ -19,6 +20,7 @@ from google.protobuf import text_encoding
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
 
 from kcluster import interpreter
+from kcluster.errors import KclusterError
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema
 
 SECONDS_MAX: Final = 10
@@ -29,6 +31,8 @@ META: Final = "confluent/meta.proto"
 _PREFIX: Final = "kcluster-import:"
 _NAME: Final = "schema.proto"
 _MAP_ENTRY: Final = "kcluster_map_entry"
+_SPECIAL_IMPORTS: Final = {("import", "public"), ("import", "weak"), ("import", "option")}
+_WARNING: Final = re.compile(r"\S+ warning: |WARNING: |[WI]\d{4} |\s*$")
 _TOKEN: Final = re.compile(
     r"""//[^\n]*|/\*.*?(?:\*/|\Z)|(?P<token>"(?:[^"\\\n]|\\.)*+"?|'(?:[^'\\\n]|\\.)*+'?|[\w.]+|\S)""",
     re.DOTALL,
@@ -40,43 +44,38 @@ class Source:
 
     def __init__(self, text: str) -> None:
         self.imports: list[str] = []
-        self.has_map_entries = False
+        self.map_entries = 0
         """Java's serializer writes a map as a nested message with `option map_entry = true`."""
-        found = [match for match in _TOKEN.finditer(text) if match["token"]]
-        tokens = [match[0] for match in found]
-        edits: list[tuple[int, int, str]] = []
-        depth, uses_meta = 0, False
-        for index, token in enumerate(tokens):
+        pieces: list[str] = []
+        copied = depth = 0
+        uses_meta = False
+        before = ("", "", "")
+        starts = (0, 0, 0)
+        for match in _TOKEN.finditer(text):
+            if not (token := match["token"]):
+                continue
             if token in ("{", "<", "["):
                 depth += 1
                 if depth > DEPTH_MAX:
                     raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
             elif token in ("}", ">", "]"):
                 depth = max(depth - 1, 0)
-            elif token[0] in "\"'" and _is_import(tokens[max(index - 2, 0) : index]):
+            elif token[0] in "\"'" and (before[2] == "import" or before[1:] in _SPECIAL_IMPORTS):
                 self.imports.append(_unquoted(token))
-                edits.append((found[index].start() + 1, found[index].start() + 1, _PREFIX))
-            elif tokens[index : index + 4] == ["option", "map_entry", "=", "true"]:
+                pieces += [text[copied : match.start() + 1], _PREFIX]
+                copied = match.start() + 1
+            elif token == "true" and before == ("option", "map_entry", "="):
                 # protoc refuses this option in text. A reserved name marks the message instead.
-                self.has_map_entries = True
-                end = found[index + 3].end()
-                edits.append((found[index].start(), end, f'reserved "{_MAP_ENTRY}"'))
-            elif re.fullmatch(r"\.?confluent\.\w+_meta", token) and tokens[index - 1] == "(":
+                self.map_entries += 1
+                pieces += [text[copied : starts[0]], f'reserved "{_MAP_ENTRY}"']
+                copied = match.end()
+            elif before[2] == "(" and re.match(r"\.?confluent\.\w+_meta\b", token):
                 uses_meta = True
-        pieces, position = [], 0
-        for start, end, replacement in edits:
-            pieces += [text[position:start], replacement]
-            position = end
-        self.for_protoc = "".join(pieces) + text[position:]
+            before, starts = (*before[1:], token), (*starts[1:], match.start())
+        self.for_protoc = "".join(pieces) + text[copied:]
         if uses_meta and META not in self.imports:  # Confluent's registry needs no import for it
             self.imports.append(META)
             self.for_protoc += f'\nimport "{_PREFIX}{META}";'
-
-
-def _is_import(before: list[str]) -> bool:
-    return before[-1:] == ["import"] or (
-        before[:1] == ["import"] and before[-1] in ("public", "weak", "option")
-    )
 
 
 def _unquoted(token: str) -> str:
@@ -108,43 +107,49 @@ def compiled(
         file = FileDescriptorSet.FromString((directory / "out").read_bytes()).file[0]
     for names in import_lists(file):
         names[:] = [name.removeprefix(_PREFIX) for name in names]
-    for _, message in messages_in(file):
-        if _MAP_ENTRY in message.reserved_name:
-            message.reserved_name.remove(_MAP_ENTRY)
-            message.options.map_entry = True
-            if [field.number for field in message.field] != [1, 2]:
-                raise InvalidSchema(f"the map entry {message.name} needs the fields 1 and 2")
+    if isinstance(source, Source) and source.map_entries:
+        entries = [each for _, each in messages_in(file) if _MAP_ENTRY in each.reserved_name]
+        numbers = [[field.number for field in entry.field] for entry in entries]
+        if numbers != [[1, 2]] * source.map_entries:
+            raise InvalidSchema("only a message with the fields 1 and 2 can be a map_entry")
+        for entry in entries:
+            entry.reserved_name.remove(_MAP_ENTRY)
+            entry.options.map_entry = True
     return file
 
 
 def _run_protoc(directory: Path) -> None:
+    """Stops protoc at its first error, because it needs long to report a text full of them."""
     arguments = ["-I.", "--descriptor_set_in=in", "-oout", "--retain_options", _NAME]
-    with (directory / "errors").open("w+", errors="replace") as errors:
+    with subprocess.Popen(
+        interpreter.command(f"{grpc_tools.__name__}.protoc", *arguments),
+        cwd=directory,
+        env=interpreter.environment(),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        encoding="utf-8",
+        errors="replace",
+    ) as process:
+        assert process.stderr is not None
+        timer = threading.Timer(SECONDS_MAX, process.kill)
+        timer.start()
         try:
-            status = subprocess.run(
-                interpreter.command(f"{grpc_tools.__name__}.protoc", *arguments),
-                cwd=directory,
-                env=interpreter.environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=errors,
-                stderr=errors,
-                timeout=SECONDS_MAX,
-                check=False,
-            ).returncode
-        except subprocess.TimeoutExpired:
-            raise InvalidSchema(f"protoc needs more than {SECONDS_MAX} s for the schema") from None
-        if status == 0:
-            return
-        errors.seek(0)
-        lines = errors.read(1 << 16).replace(_PREFIX, "").splitlines()
-    reasons = [
-        re.sub(r"^(\d+):(\d+):", r"line \1, column \2:", line.removeprefix(f"{_NAME}:"))[:300]
-        for line in lines
-        if not re.match(r"\S+ warning: |WARNING: |[WI]\d{4} ", line)
-    ]
-    if status < 0 or not reasons:
-        raise InvalidSchema(f"protoc ended with status {status} while it read the schema")
-    raise InvalidSchema(" ".join(reason.strip() for reason in reasons[:3]))
+            error = next((line for line in process.stderr if not _WARNING.match(line)), "")
+            if error.startswith("Traceback"):
+                raise KclusterError(f"protoc cannot start: {list(process.stderr)[-1].strip()}")
+            if not error and process.wait() == 0:
+                return
+            is_late = timer.finished.is_set()
+        finally:
+            timer.cancel()
+            process.kill()
+    if is_late:
+        raise InvalidSchema(f"protoc needs more than {SECONDS_MAX} s for the schema")
+    if not error or re.match(r"F\d{4} ", error):
+        raise InvalidSchema("protoc crashed on the schema, as it does on very deep options")
+    error = re.sub(rf"^{_NAME}: ?|^E\d{{4}} .*?\] |{_PREFIX}", "", error)
+    raise InvalidSchema(re.sub(r"^(\d+):(\d+):", r"line \1, column \2:", error)[:400].strip())
 
 
 def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:

@@ -86,7 +86,7 @@ class ProtobufSchema(Schema):
         try:
             self._file = compiled(source, self._imported)
             self.text = self._printed(
-                keep_map_entries=isinstance(source, Source) and source.has_map_entries
+                keep_map_entries=isinstance(source, Source) and source.map_entries > 0
             )
         except DecodeError:
             raise InvalidSchema("an option of the schema is damaged or nested too deeply") from None
@@ -142,7 +142,7 @@ class ProtobufSchema(Schema):
         return Printer(self._file, self._imported, self._new_pool(), **how).text()
 
     def normalized(self) -> str:
-        return self._printed(normalize=True)
+        return self._printed(normalize=True) or self.text  # empty for a proto2 file without content
 
     def serialized(self) -> str:
         # Confluent's registry gives every file this name.

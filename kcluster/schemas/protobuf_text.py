@@ -79,8 +79,8 @@ class Printer:
         self._normalize, self._keep_map_entries = normalize, keep_map_entries
         self._messages = dict(messages_in(file))
         self._symbols = {name for each in (file, *imported) for name in _symbols(each)}
-        self._generated: set[str] = set()
-        """The messages that the text has as a map or a group."""
+        self._generated: dict[str, Field] = {}
+        """The messages that the text has as a map or a group, each with that field."""
         self._find_generated(scope_of(file), file.extension, file.message_type)
         for name, message in self._messages.items():
             self._find_generated(name, [*message.field, *message.extension], message.nested_type)
@@ -94,8 +94,10 @@ class Printer:
         for field in fields:
             is_group = field.type == Field.TYPE_GROUP and self._file.syntax != "editions"
             is_map = field.type_name in entries and field.label == Field.LABEL_REPEATED
+            if is_group and field.type_name.rpartition(".")[0] != scope:
+                raise InvalidSchema(f"the type of the group {field.name} is not defined beside it")
             if is_group or (is_map and not keeps_entries):
-                self._generated.add(field.type_name)
+                self._generated[field.type_name] = field
 
     def text(self) -> str:
         file, scope = self._file, scope_of(self._file)
@@ -129,14 +131,17 @@ class Printer:
         enums: Iterable[pb.EnumDescriptorProto],
         scope: str,
     ) -> list[str]:
-        return [
-            _block(f"{_visibility(each)}message {each.name}", self._body(f"{scope}.{each.name}"))
-            for each in messages
-            if f"{scope}.{each.name}" not in self._generated
-        ] + [self._enum(each, scope) for each in enums]
+        blocks = []
+        for message in messages:
+            name, head = f"{scope}.{message.name}", f"{_visibility(message)}message {message.name}"
+            if name not in self._generated:
+                blocks.append(_block(head, self._body(name)))
+            elif (field := self._generated[name]).extendee:
+                blocks.append(self._extend(field.extendee, [field], scope))
+        return blocks + [self._enum(each, scope) for each in enums]
 
     def _body(self, scope: str) -> str:
-        message = self._messages[scope]
+        message, outer = self._messages[scope], scope.rpartition(".")[0]
         nested = deque(message.nested_type)
         fields: list[str] = []
         oneofs: dict[str, list[str]] = {}
@@ -156,7 +161,7 @@ class Printer:
         reserved = [(each.start, each.end - 1) for each in message.reserved_range]
         return _sections(
             self._reserved(reserved, message.reserved_name, last),
-            self._statements(message.options, scope),
+            self._statements(message.options, outer),
             fields,
             [
                 _block(f"oneof {name}", _sections(options[name], members))
@@ -164,7 +169,7 @@ class Printer:
             ],
             [
                 f"extensions {_range(each.start, each.end - 1, last)}"
-                f"{_bracketed(self._options(each.options, scope))};\n"
+                f"{_bracketed(self._options(each.options, outer))};\n"
                 for each in ranges
             ],
             self._extends(message.extension, scope),
@@ -188,17 +193,14 @@ class Printer:
             return f"{label}{self._name(type_of(field), scope)} {field.name} {number};\n"
         generated = self._messages[field.type_name]
         if field.type == Field.TYPE_GROUP:
-            if field.type_name != f"{scope}.{generated.name}":
-                raise InvalidSchema(f"the type of the group {field.name} is not defined beside it")
             return _block(f"{label}group {generated.name} {number}", self._body(field.type_name))
         key, value = (self._name(type_of(each), scope) for each in generated.field)
         return f"map<{key}, {value}> {field.name} {number};\n"
 
     def _enum(self, enum: pb.EnumDescriptorProto, scope: str) -> str:
         values = list(enum.value)
-        if self._normalize:  # The first value is the default, and in proto3 it has to be 0.
-            keeps_first = self._file.syntax in ("proto3", "editions")
-            values.sort(key=lambda v: (keeps_first and v.number != 0, v.number, v.name))
+        if self._normalize:  # The first value stays first, because it is the default.
+            values.sort(key=lambda v: (v.number != enum.value[0].number, v.number, v.name))
         reserved = [(each.start, each.end) for each in enum.reserved_range]
         lines = self._reserved(reserved, enum.reserved_name, _INT32_MAX)
         lines += self._statements(enum.options, scope)
@@ -209,16 +211,18 @@ class Printer:
         return _block(f"{_visibility(enum)}enum {enum.name}", _sections(lines))
 
     def _extends(self, fields: Iterable[Field], scope: str) -> list[str]:
-        blocks: dict[str, list[str]] = {}
+        blocks: dict[str, list[Field]] = {}
         for field in self._ordered(fields):
-            blocks.setdefault(field.extendee, []).append(self._field(field, scope))
-        return [
-            _block(f"extend {self._name(name, scope)}", _sections(lines))
-            for name, lines in blocks.items()
-        ]
+            if field.type_name not in self._generated:  # a group stands among the message types
+                blocks.setdefault(field.extendee, []).append(field)
+        return [self._extend(name, members, scope) for name, members in blocks.items()]
 
-    def _service(self, service: pb.ServiceDescriptorProto, scope: str) -> str:
-        scope = f"{scope}.{service.name}"
+    def _extend(self, name: str, fields: list[Field], scope: str) -> str:
+        lines = [self._field(field, scope) for field in fields]
+        return _block(f"extend {self._name(name, scope)}", _sections(lines))
+
+    def _service(self, service: pb.ServiceDescriptorProto, outer: str) -> str:
+        scope = f"{outer}.{service.name}"
         methods = []
         for method in service.method:
             request = "stream " * method.client_streaming + self._name(method.input_type, scope)
@@ -227,7 +231,7 @@ class Printer:
             if options := self._statements(method.options, scope):
                 line = _block(line, _sections(options)).rstrip()
             methods.append(f"{line};\n")
-        options = self._statements(service.options, scope)
+        options = self._statements(service.options, outer)
         return _block(f"service {service.name}", _sections(options, methods))
 
     def _reserved(

@@ -1,0 +1,319 @@
+"""Protobuf schemas. Each `parse` runs protoc, so the tests share a few schemas with many cases."""
+
+import base64
+import functools
+
+import pytest
+from google.protobuf import text_format, timestamp_pb2
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
+from kcluster.schemas import protobuf_compiler
+from kcluster.schemas.protobuf_schema import ProtobufSchema
+from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
+
+PROTO3 = 'syntax = "proto3";\n'
+
+SHOP = """\
+syntax = "proto3";
+package shop;
+
+import "google/protobuf/timestamp.proto";
+import "google/type/money.proto";
+
+option java_package = "é\\n\\"";
+
+message Order {
+  reserved 9 to max;
+  reserved "old";
+
+  int64 id = 2 [json_name = "ID"];
+  optional string note = 1 [
+    deprecated = true,
+    json_name = "n"
+  ];
+  map<string, Item.Part> parts = 3;
+  bytes raw = 6;
+
+  oneof paid {
+    google.type.Money price = 5;
+    google.protobuf.Timestamp free_since = 4;
+  }
+
+  message Line {
+    State state = 1;
+  }
+}
+message Item {
+  message Part {
+    int32 count = 1;
+  }
+  map<int32, bool> flags = 1;
+}
+enum State {
+  NEW = 0;
+  LOST = -1;
+}
+
+service Shop {
+  rpc Order (shop.Order) returns (stream Item);
+}
+"""
+
+PROTO2 = """\
+syntax = "proto2";
+
+import "google/protobuf/descriptor.proto";
+
+message A {
+  option (A.limits) = {
+    sizes: [
+      1.5,
+      inf
+    ]
+  };
+
+  required bytes raw = 1 [default = "\\377\\""];
+  repeated group Part = 2 {
+    optional string name = 1 [default = "a\\tb"];
+  }
+
+  extensions 100 to max;
+
+  extend google.protobuf.MessageOptions {
+    optional Limits limits = 5000;
+  }
+}
+extend A {
+  optional group Extra = 100 {}
+}
+message Limits {
+  repeated double sizes = 1;
+}
+"""
+
+EDITION = """\
+edition = "2023";
+
+message A {
+  reserved old;
+
+  int32 a = 1 [features = {
+    field_presence: LEGACY_REQUIRED
+  }];
+}
+"""
+
+
+@functools.cache
+def proto(text: str, **references: Schema) -> Schema:
+    named = {f"{name}.proto": schema for name, schema in references.items()}
+    return parse(SchemaType.PROTOBUF, text, named)
+
+
+def in_base64(descriptor: str) -> str:
+    file = text_format.Parse(descriptor, FileDescriptorProto())
+    return base64.b64encode(file.SerializeToString()).decode()
+
+
+def descriptor_of(schema: Schema) -> FileDescriptorProto:
+    return FileDescriptorProto.FromString(base64.b64decode(schema.serialized()))
+
+
+@pytest.mark.parametrize("text", [SHOP, PROTO2, EDITION], ids=["proto3", "proto2", "edition"])
+def test_text_and_base64_give_the_same_canonical_text(text: str) -> None:
+    """karapace 742"""
+    assert proto(text).text == text
+    assert proto(proto(text).serialized()).text == text
+
+
+def test_layout_comments_and_the_spelling_of_names_do_not_count() -> None:
+    text = SHOP.replace("Item.Part", ".shop.Item.Part /* } */").replace("\n  ", " ")
+    assert proto("\ufeff// import 'x';\n" + text.replace("\n", "\r\n")).text == SHOP
+
+
+def test_the_descriptor_of_generated_code_is_accepted() -> None:
+    schema = proto(base64.b64encode(timestamp_pb2.DESCRIPTOR.serialized_pb).decode())
+    assert "message Timestamp {\n  int64 seconds = 1;\n  int32 nanos = 2;\n}\n" in schema.text
+
+
+def test_normalized_text_has_sorted_fields_and_full_names() -> None:
+    text = proto(SHOP).normalized()
+    assert text.index("note = 1") < text.index("id = 2")
+    assert text.index("free_since = 4") < text.index("price = 5")
+    assert "map<string, .shop.Item.Part> parts" in text
+    assert text.index("NEW") < text.index("LOST")
+
+
+def test_map_entries_of_javas_serializer_stay_only_where_positions_depend_on_them() -> None:
+    entry = "message MEntry { option map_entry = true; string key = 1; int32 value = 2; }"
+    schema = proto(
+        f"{PROTO3}message A {{ repeated .A.MEntry m = 1; {entry} }}"
+        f"message B {{ repeated .B.MEntry m = 1; {entry} message C {{}} }}"
+    )
+    assert "message A {\n  map<string, int32> m = 1;\n}" in schema.text
+    assert schema.text.count("option map_entry = true;") == 1
+    assert "map_entry" not in schema.normalized()
+    assert schema.encode({"m": {"a": 1}}, message="B") == b"\2\2\n\5\n\1a\x10\1"
+
+
+def test_confluents_options_need_neither_a_reference_nor_an_import() -> None:
+    text = PROTO3 + 'message A { int32 a = 1 [(confluent.field_meta).params = {key: "k"}]; }'
+    assert ProtobufSchema.names_in(text) == []
+    assert 'import "confluent/meta.proto";' in proto(text).text
+    assert 'key: "k"' in proto(text).text
+
+
+def test_imports_come_from_references_and_stay_in_the_serialized_form() -> None:
+    """karapace 1263"""
+    text = PROTO3 + 'import "shop.proto"; message A { shop.Order order = 1; }'
+    schema = proto(text, shop=proto(SHOP))
+    assert ProtobufSchema.names_in(text) == ["shop.proto"]
+    assert ProtobufSchema.names_in(schema.serialized()) == ["shop.proto"]
+    assert descriptor_of(schema).message_type[0].field[0].type_name == ".shop.Order"
+    assert schema.encode({"order": {"price": {"units": 1}}}) == b"\0\n\4*\2\x10\1"
+
+
+def test_an_import_never_reads_a_file() -> None:
+    """protoc has a file of this name in its search path."""
+    text = PROTO3 + 'import "google/protobuf/" "compiler/plugin.proto";'
+    with pytest.raises(InvalidSchema, match="has no reference"):
+        proto(text)
+    with pytest.raises(InvalidSchema, match=r"plugin\.proto: File not found"):
+        protobuf_compiler.compiled(protobuf_compiler.Source(text), [])
+
+
+def test_imports_in_a_circle_are_refused() -> None:
+    inner = proto(PROTO3 + 'import "a.proto";', a=proto(EDITION))
+    with pytest.raises(InvalidSchema, match="circle"):
+        proto(PROTO3 + 'import "a.proto";', a=inner)
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (" ", "is empty"),
+        ("test", "neither"),
+        (PROTO3 + "message A { B b = 1; }", 'line 2, column 13: "B" is not defined'),
+        ("message A {" * 10_000 + "}" * 10_000, "more than 100 levels"),
+        ("enum A { option map_entry = true; B = 0; }", "can be a map_entry"),
+        (in_base64('message_type { name: "A {} message B" }'), "Invalid symbol name"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_a_wrong_schema_is_refused_with_the_reason(text: str, reason: str) -> None:
+    with pytest.raises(InvalidSchema, match=reason):
+        proto(text)
+
+
+def test_protoc_is_stopped_at_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(protobuf_compiler, "SECONDS_MAX", 0)
+    with pytest.raises(InvalidSchema, match="needs more than 0 s"):
+        proto("message Late {}")
+
+
+ONE, TWO = "optional int32 a = 1;", "optional int32 b = 2;"
+CHANGES = [  # the writer's fields, the reader's fields, the reason
+    (ONE, TWO, ""),
+    (ONE, "optional int64 renamed = 1;", ""),
+    (ONE, "optional E a = 1; enum E { Z = 0; }", ""),
+    ("optional string a = 1;", "repeated bytes a = 1;", ""),
+    ("map<int32, string> a = 1;", "map<int64, bytes> b = 1;", ""),
+    (ONE, "oneof o { int32 a = 1; int32 b = 2; }", ""),
+    ("oneof o { int32 a = 1; int32 b = 2; }", ONE + TWO, ""),
+    ("oneof o { int32 a = 1; }", "", ""),
+    ("enum E { Z = 0; } message M {}", "message M {} enum E { Z = 0; }", ""),  # karapace 795
+    (ONE, "optional sint32 a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
+    (ONE, "repeated int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
+    (ONE, "optional M0 a = 1;", "FIELD_KIND_CHANGED"),
+    ("map<int32, string> a = 1;", "map<int32, float> a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
+    ("optional M0 a = 1;", "optional M1 a = 1;", "FIELD_NAMED_TYPE_CHANGED"),
+    ("", "required int32 a = 1;", "REQUIRED_FIELD_ADDED"),
+    ("required int32 a = 1;", "", "REQUIRED_FIELD_REMOVED"),
+    ("message M {}", "", "MESSAGE_REMOVED"),
+    (ONE + TWO, "oneof o { int32 a = 1; int32 b = 2; }", "MULTIPLE_FIELDS_MOVED_TO_ONEOF"),
+    (
+        ONE + "oneof o { int32 b = 2; }",
+        "oneof o { int32 a = 1; int32 b = 2; }",
+        "FIELD_MOVED_TO_EXISTING_ONEOF",
+    ),
+    ("oneof o { int32 a = 1; int32 b = 2; }", "oneof p { int32 a = 1; }", "ONEOF_FIELD_REMOVED"),
+]
+
+
+@pytest.mark.parametrize("number", range(len(CHANGES)))
+def test_a_change_is_judged_as_confluents_registry_does(number: int) -> None:
+    writer, reader = (
+        proto("".join(f"message M{n} {{ {row[side]} }}" for n, row in enumerate(CHANGES)))
+        for side in (0, 1)
+    )
+    found = [each for each in reader.cannot_read(writer) if each.startswith(f"M{number}.")]
+    code = CHANGES[number][2]
+    assert [each.split()[-1] for each in found] == [f"({code})"] * bool(code)
+
+
+def test_another_package_is_incompatible() -> None:
+    assert "(PACKAGE_CHANGED)" in proto(SHOP).cannot_read(proto(EDITION))[0]
+
+
+def test_a_required_field_that_a_reference_adds_is_found() -> None:
+    """redpanda 29611"""
+    text = PROTO3 + '\nimport "a.proto";\n\nmessage B {\n  A a = 1;\n}\n'
+    writer, reader = proto(text, a=proto("message A {}")), proto(text, a=proto(EDITION))
+    assert reader.cannot_read(writer) == [
+        "A.a (field 1): the reader requires this field, which the writer lacks "
+        "(REQUIRED_FIELD_ADDED)"
+    ]
+
+
+def test_a_long_circle_of_shared_types_is_compared_without_recursion() -> None:
+    uses = "message M{0} {{ M{1} a = 1; M{1} b = 2; }}"
+    schema = proto(PROTO3 + "".join(uses.format(n, (n + 1) % 1100) for n in range(1100)))
+    assert schema.cannot_read(schema) == []
+
+
+def test_a_value_survives_encoding_and_decoding() -> None:
+    value = {
+        "id": str(2**63 - 1),
+        "note": "",
+        "parts": {"é": {"count": 0}},
+        "raw": "/wA=",
+        "free_since": "2020-01-02T03:04:05Z",
+    }
+    data = proto(SHOP).encode(value)
+    assert data[0] == 0
+    assert proto(SHOP).decode(data) == value
+
+
+def test_the_message_type_comes_from_its_name_or_from_earlier_data() -> None:
+    schema = proto(proto(SHOP).serialized())
+    data = schema.encode({"count": 1}, message="shop.Item.Part")
+    assert data == b"\4\2\0\x08\1"
+    assert schema.encode({"count": 2}, like=data) == b"\4\2\0\x08\2"
+    assert schema.encode({}, message="Order.Line") == b"\4\0\2"  # after the entry of the map
+    assert schema.decode(data) == {"count": 1}
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (b"", "does not begin with the position"),
+        (b"\xff" * 1000, "does not begin with the position"),
+        (b"\2\x10", r"no message type at the position \[8\]"),
+        (b"\0\n\5a", "is no shop.Order"),
+    ],
+    ids=["empty", "endless", "unknown", "cut"],
+)
+def test_wrong_data_is_refused(data: bytes, reason: str) -> None:
+    with pytest.raises(InvalidValue, match=reason):
+        proto(SHOP).decode(data)
+
+
+def test_a_wrong_value_is_refused() -> None:
+    with pytest.raises(InvalidValue, match='no field named "x"'):
+        proto(SHOP).encode({"x": 1})
+    with pytest.raises(InvalidValue, match="JSON object"):
+        proto(SHOP).encode([])
+    with pytest.raises(InvalidValue, match="it has Order, Item"):
+        proto(SHOP).encode({}, message="Part")
+    with pytest.raises(InvalidValue, match="missing required fields: raw"):
+        proto(PROTO2).encode({})
