@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections import ChainMap
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
 from kcluster.schemas import avro_values
 from kcluster.schemas.avro_compatibility import incompatibilities
+from kcluster.schemas.avro_logical_types import logical_type
 from kcluster.schemas.avro_types import PRIMITIVES, Field, Parser, Type, check_depth, listed
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType
 
@@ -24,19 +24,23 @@ class AvroSchema(Schema):
     type = SchemaType.AVRO
 
     def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
-        self._referenced: dict[str, Type] = {}
+        known: dict[str, Type] = {}
+        self._referenced: set[str] = set()
+        """The types that the text only names: the outermost of each schema that is referred to,
+        directly or not. Java repeats the definition of any other type."""
         for name, reference in references.items():
             if not isinstance(reference, AvroSchema):
                 raise InvalidSchema(f"the reference {name} has the type {reference.type}, not AVRO")
-            self._referenced.update(reference._types)
-        parser = Parser(text, self._referenced)
+            known |= reference._types
+            self._referenced |= {reference._root.name, *reference._referenced}
+        parser = Parser(text, known)
         if undefined := parser.undefined():
             raise InvalidSchema(
                 f"neither the schema nor its references define the type {listed(undefined)}"
             )
         parser.check_names_and_defaults()
-        self._root = parser.root
-        self._types: Mapping[str, Type] = ChainMap(parser.named, self._referenced)
+        self._root: Type = parser.root
+        self._types: dict[str, Type] = known | parser.named
         self.text = _Printer(self._referenced, is_sorted=False).text(self._root)
         check_depth(self.text)  # a definition moves to the first use of its name
         if re.search("[\ud800-\udfff]", self.text):
@@ -61,7 +65,7 @@ class AvroSchema(Schema):
 
 
 class _Printer:
-    def __init__(self, referenced: Mapping[str, Type], *, is_sorted: bool) -> None:
+    def __init__(self, referenced: set[str], *, is_sorted: bool) -> None:
         self._written = set(referenced)
         self._is_sorted = is_sorted
 
@@ -78,7 +82,7 @@ class _Printer:
         if not node.name:
             if inner:
                 tree["items" if node.kind == "array" else "values"] = inner[0]
-            return tree | self._sorted(node.properties) if inner or node.properties else node.kind
+            return tree | self._properties(node) if inner or node.properties else node.kind
         if node.name in self._written:
             return _relative(node.name, outer_space)
         self._written.add(node.name)
@@ -97,7 +101,7 @@ class _Printer:
                 tree["default"] = node.default_symbol
         else:
             tree["size"] = node.size
-        tree |= self._sorted(node.properties)
+        tree |= self._properties(node)
         if node.aliases:
             aliases = sorted(node.aliases) if self._is_sorted else node.aliases
             tree["aliases"] = [_relative(alias, space) for alias in aliases]
@@ -109,13 +113,25 @@ class _Printer:
             tree["doc"] = field.doc
         if field.has_default:
             tree["default"] = self._sorted(field.default)
-            if self._is_sorted and field.type.kind in ("float", "double"):
-                tree["default"] = _real(field.default)
+            first = field.type.inner[:1] if field.type.kind == "union" else [field.type]
+            is_real = any(each.kind in ("float", "double") for each in first)
+            if self._is_sorted and is_real and type(field.default) is int:
+                tree["default"] = float(str(field.default))  # a huge number becomes infinite
         if field.order != "ascending":
             tree["order"] = field.order
         if field.aliases:
             tree["aliases"] = sorted(field.aliases) if self._is_sorted else field.aliases
         return {**tree, **self._sorted(field.properties)}
+
+    def _properties(self, node: Type) -> dict[str, Any]:
+        """In the normalized text, the attributes of a logical type come first."""
+        first = []
+        name = logical_type(node)
+        if self._is_sorted and (name or node.properties.get("logicalType") in ("uuid", "duration")):
+            first = ["logicalType"]
+            if name == "decimal":
+                first += ["precision", "scale"] if node.properties.get("scale") else ["precision"]
+        return {**dict.fromkeys(first), **self._sorted(node.properties)}
 
     def _sorted(self, value: Any) -> Any:
         if self._is_sorted and isinstance(value, dict):
@@ -123,10 +139,6 @@ class _Printer:
         if self._is_sorted and isinstance(value, list):
             return [self._sorted(each) for each in value]
         return value
-
-
-def _real(value: object) -> object:
-    return float(str(value)) if type(value) is int else value
 
 
 def _relative(name: str, space: str) -> str:

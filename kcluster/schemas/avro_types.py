@@ -1,8 +1,8 @@
 """Reads the text of an Avro schema into a graph of types.
 
 The rules are those of `Schema.Parser` in Apache Avro 1.12 for Java, with which Confluent's registry
-reads schemas. They go beyond the specification: a text can have comments, and it can use a name
-before it defines it.
+reads schemas. They go beyond the specification: a text can have comments, it can use a name
+before it defines it, and it can repeat a definition.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Type:
 
     def __str__(self) -> str:
         if self.kind == "union":
-            return f"[{listed([each.label for each in self.inner])}]"
+            return f"[{listed([each.label for each in self.inner[:11]])}]"
         return f"{self.kind} {self.name}".strip()
 
 
@@ -77,7 +77,7 @@ class Field:
 
 
 def listed(names: list[str]) -> str:
-    return ", ".join(names[:10]) + (f" and {len(names) - 10:,} more" if len(names) > 10 else "")
+    return ", ".join(names[:10]) + (" and more" if len(names) > 10 else "")
 
 
 def shown(value: object) -> str:
@@ -113,6 +113,7 @@ class Parser:
         """`known` has the types that other schemas define, by their full names."""
         self._known = known
         self._steps = 0
+        self._enclosing: set[str] = set()
         self._defaults: list[tuple[str, Field]] = []
         self._names: list[tuple[str, str]] = []
         self.named: dict[str, Type] = {}
@@ -161,7 +162,10 @@ class Parser:
             return self._use(kind, space)
         own = _KEYS | {"default"} if kind == "enum" else _KEYS
         made.properties = {key: value for key, value in tree.items() if key not in own}
-        return made
+        first = self._known.get(made.name) or self.named.get(made.name, made)
+        if first is not made and _outline(first) != _outline(made):
+            raise InvalidSchema(f"{place}: the type {made.name} has two different definitions")
+        return first
 
     def _use(self, name: str, space: str) -> Type:
         full = _full_name(name, space)
@@ -188,14 +192,16 @@ class Parser:
         space = name.rpartition(".")[0]
         if name in PRIMITIVES or not name:
             raise InvalidSchema(f"{place}: {shown(name)} cannot be the name of a type")
-        made = self.named.setdefault(name, Type("", name))
-        if made.kind or name in self._known:
-            raise InvalidSchema(f"{place}: the type {name} is defined twice")
+        made = self._known.get(name) or self.named.setdefault(name, Type("", name))
+        if name in self._enclosing:
+            raise InvalidSchema(f"{place}: the type {name} is defined again inside itself")
+        if made.kind:
+            made = Type("", name)  # a repeated definition, which is only compared with the first
         place = f"{kind} {name}"
         made.kind, made.is_error = ("record", True) if kind == "error" else (kind, False)
         made.doc = _text(tree, "doc")
         made.aliases = list(dict.fromkeys(_full_name(a, space) for a in _aliases(tree, place)))
-        self._names += [(part, place) for part in name.split(".")]
+        self._names += [(part, place) for each in (name, *made.aliases) for part in each.split(".")]
         if kind == "enum":
             made.symbols = _required(tree, "symbols", list, place)
             if not all(isinstance(symbol, str) for symbol in made.symbols):
@@ -211,8 +217,10 @@ class Parser:
             if type(made.size) is not int or not 0 <= made.size < 2**31 - 8:
                 raise InvalidSchema(f"{place}: {shown(made.size)} is not a size in bytes")
         else:
+            self._enclosing.add(name)
             for each in _required(tree, "fields", list, place):
                 self._field(made, each, space)
+            self._enclosing.remove(name)
         return made
 
     def _field(self, record: Type, tree: object, space: str) -> None:
@@ -272,6 +280,19 @@ class Parser:
             case kind, str():
                 return kind in ("string", "bytes", "enum", "fixed")
         return expected.kind == "null" and value is None
+
+
+def _outline(node: Type) -> object:
+    """What two definitions of a name have to agree in. Named types inside it count by name."""
+
+    def use(inner: Type) -> object:
+        return inner.name or _outline(inner)
+
+    fields = [
+        (name, use(each.type), each.has_default, each.default, each.order, each.properties)
+        for name, each in node.fields.items()
+    ]
+    return node.kind, node.properties, node.symbols, node.size, fields, list(map(use, node.inner))
 
 
 def _full_name(name: str, space: str) -> str:

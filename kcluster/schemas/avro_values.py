@@ -12,6 +12,7 @@ import functools
 import math
 import struct
 from decimal import Decimal
+from itertools import chain
 from typing import Any, Final
 
 from kcluster.schemas.avro_logical_types import from_text, logical_type, to_text
@@ -217,7 +218,9 @@ class _Writer:
         if kind == "union":
             self._union(node, value, depth)
         elif (
-            (logical := logical_type(node)) and not self._is_default and _is_logical(logical, value)
+            (logical := logical_type(node))
+            and not self._is_default
+            and _is_logical(logical, type(value))
         ):
             text = value if isinstance(value, str) else f"{Decimal(repr(value)):f}"
             try:
@@ -235,7 +238,7 @@ class _Writer:
         elif kind != "null":
             try:
                 self._simple(node, value)
-            except (ValueError, OverflowError):
+            except (KeyError, ValueError, OverflowError):
                 symbols = f", which has {listed(node.symbols)}" if node.symbols else ""
                 raise _Misfit(f"{shown(value)} is no value of {node}{symbols}") from None
 
@@ -243,7 +246,7 @@ class _Writer:
         if node.kind == "boolean":
             self.data.append(value)
         elif node.kind == "enum":
-            self._long(node.symbols.index(value))
+            self._long(_positions(node)[value])
         elif node.kind in _REALS:
             if isinstance(value, str) and value not in _NOT_FINITE.values():
                 raise ValueError
@@ -266,8 +269,10 @@ class _Writer:
         self.data += raw
 
     def _record(self, node: Type, values: dict[str, Any], depth: int) -> None:
-        if unknown := [shown(name) for name in values if name not in node.fields]:
-            raise _Misfit(f"{node} has no field {listed(unknown)}")
+        self._steps += len(values) // 16
+        for name in values:
+            if name not in node.fields:
+                raise _Misfit(f"{node} has no field {shown(name)}")
         for name, field in node.fields.items():
             try:
                 if name in values:
@@ -303,18 +308,19 @@ class _Writer:
 
     def _union(self, node: Type, value: Any, depth: int) -> None:
         """Takes the first branch that fits. The error is that of the first likely branch."""
-        branches = list(enumerate(node.inner))
-        alone = [(i, value) for i, each in branches if _is_likely(each, value)]
+        alone = ((index, value) for index in _likely_branches(node, type(value)))
         named = []
         if isinstance(value, dict) and len(value) == 1:
-            named = [(i, value[each.label]) for i, each in branches if each.label in value]
+            positions = _positions(node)
+            named = [(positions[key], inner) for key, inner in value.items() if key in positions]
         start, first = len(self.data), None
-        for index, inner in named + alone if _is_ambiguous(node) else alone + named:
+        for index, inner in chain(named, alone) if _is_ambiguous(node) else chain(alone, named):
             try:
                 self._long(index)
                 return self.value(node.inner[index], inner, depth)
             except _Misfit as misfit:
                 first = first or misfit
+                self._steps += (len(self.data) - start) // 64
                 del self.data[start:]
         raise first or _Misfit(f"{shown(value)} is no value of {node}")
 
@@ -326,10 +332,22 @@ class _Writer:
         self.data.append(number)
 
 
-def _is_logical(name: str, value: object) -> bool:
-    return isinstance(value, str) or (name == "decimal" and type(value) in (int, float))
+def _is_logical(name: str, form: type) -> bool:
+    return form is str or (name == "decimal" and form in (int, float))
 
 
-def _is_likely(branch: Type, value: object) -> bool:
-    logical = logical_type(branch)
-    return type(value) in _FORMS[branch.kind] or bool(logical and _is_logical(logical, value))
+@functools.lru_cache(maxsize=1024)
+def _likely_branches(union: Type, form: type) -> list[int]:
+    return [
+        index
+        for index, branch in enumerate(union.inner)
+        if form in _FORMS[branch.kind]
+        or ((name := logical_type(branch)) and _is_logical(name, form))
+    ]
+
+
+@functools.lru_cache(maxsize=1024)
+def _positions(node: Type) -> dict[str, int]:
+    """The number of each symbol of an enum, or of each branch of a union."""
+    names = node.symbols or [branch.label for branch in node.inner]
+    return {name: index for index, name in enumerate(names)}

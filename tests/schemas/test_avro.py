@@ -1,0 +1,314 @@
+"""Avro schemas. The expected texts and verdicts are those of Apache Avro 1.12.1 for Java."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+from datetime import UTC, date, datetime, time
+from decimal import Decimal
+from typing import Any
+
+import avro.io
+import avro.schema
+import pytest
+
+from kcluster.schemas.avro_schema import AvroSchema
+from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
+
+ENUM = {"type": "enum", "name": "E", "symbols": ["A", "B"]}
+FIXED = {"type": "fixed", "name": "F", "size": 2}
+DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 5, "scale": 2}
+
+
+def schema(tree: object, **references: Schema) -> Schema:
+    return parse(SchemaType.AVRO, json.dumps(tree), references)
+
+
+def record(*fields: object, name: str = "R", **more: object) -> dict[str, object]:
+    return {"type": "record", "name": name, "fields": list(fields), **more}
+
+
+def field(kind: object, name: str = "a", **more: object) -> dict[str, object]:
+    return {"name": name, "type": kind, **more}
+
+
+def array(items: object) -> dict[str, object]:
+    return {"type": "array", "items": items}
+
+
+def logical(kind: str, name: str) -> dict[str, object]:
+    return {"type": kind, "logicalType": name}
+
+
+def doubling(leaf: object, levels: int, **more: object) -> list[object]:
+    """Records of which each has the one before it twice."""
+    return [record(field(leaf, **more), name="T0")] + [
+        record(field(f"T{n}", **more), field(f"T{n}", "b", **more), name=f"T{n + 1}")
+        for n in range(levels)
+    ]
+
+
+# The text
+
+
+def test_spellings_of_one_schema_have_one_text() -> None:
+    """Redpanda's issues 4970, 7609 and 11912."""
+    spelled = """{"fields": [{"type": {"type": "string"}, "name": "a"},  // a comment
+        {"name": "b", "order": "ascending", "type": ["null", "x.R"]},
+        {"name": "c", "type": {"size": 2, "name": "F", "namespace": "x", "type": "fixed"}}],
+        "name": "x.R", "type": "record"}"""
+    assert parse(SchemaType.AVRO, spelled, {}).text == (
+        '{"type":"record","name":"R","namespace":"x","fields":[{"name":"a","type":"string"},'
+        '{"name":"b","type":["null","R"]},'
+        '{"name":"c","type":{"type":"fixed","name":"F","size":2}}]}'
+    )
+
+
+def test_attributes_numbers_and_escapes_are_written_as_java_writes_them() -> None:
+    one = field("double", z=[1e10, 1e-5, 0.001, "\x1fé//\\u00ab"], default="NaN", doc="d")
+    assert schema(record(one, aliases=["y.Q", "P"], z=1, namespace="x")).text == (
+        '{"type":"record","name":"R","namespace":"x","fields":[{"name":"a","type":"double",'
+        r'"doc":"d","default":"NaN","z":[1.0E10,1.0E-5,0.001,"\u001Fé//\\u00ab"]}],'
+        '"z":1,"aliases":["y.Q","P"]}'
+    )
+
+
+def test_a_type_is_defined_once_and_at_its_first_use() -> None:
+    expected = schema(record(field(ENUM), field("E", "b"))).text
+    assert schema(record(field("E"), field(ENUM, "b"))).text == expected
+    assert schema(record(field(ENUM), field(ENUM, "b"))).text == expected
+
+
+def test_the_normalized_text_sorts_attributes_after_those_of_a_logical_type() -> None:
+    made = schema({"z": {"b": 1, "a": 2}, "scale": 2, "a": 1} | DECIMAL)
+    assert made.normalized() == (
+        '{"type":"bytes","logicalType":"decimal","precision":5,"scale":2,"a":1,"z":{"a":2,"b":1}}'
+    )
+
+
+def test_referenced_types_are_only_named() -> None:
+    inner = schema(record(field(ENUM), name="x.A"))
+    middle = schema(record(field("A"), name="x.B"), a=inner)
+    outer = record(field("x.B"), field("x.A", "b"))
+    assert AvroSchema.names_in(json.dumps(outer)) == ["x.B", "x.A"]
+    assert json.loads(schema(outer, b=middle).text) == outer
+    assert schema(outer, b=middle).decode(b"\0\2") == {"a": {"a": {"a": "A"}}, "b": {"a": "B"}}
+
+
+@pytest.mark.parametrize(
+    ("tree", "reason"),
+    [
+        (record(field("int", default="x")), 'field R.a: the default, "x", is no value of int'),
+        (record(field("int", default=2**31)), "is no value of int"),
+        (record(field("int", default=True)), "is no value of int"),
+        (record(field(["null", "int"], default="x")), "is no value of [null, int]"),
+        (record(field(record(field("int"), name="S"), default={})), "no value of record S"),
+        (record(field("int", "a-b")), '"a-b" is not a valid name'),
+        (record(namespace="a..b"), '"" is not a valid name'),
+        (record(name="x" * 1001), "more than 1,000 characters"),
+        (record(field("int"), field("int")), "field R.a is defined twice"),
+        (record(field("integer")), "define the type integer"),
+        (record(field(ENUM), field(ENUM | {"symbols": []}, "b")), "two different definitions"),
+        (record(field(record())), "defined again inside itself"),
+        (record({"name": "a"}), 'field R.a: "type" is missing'),
+        (record(doc="\ud800"), "surrogate"),
+        (ENUM | {"default": "C"}, 'the default "C" is no symbol'),
+        (FIXED | {"size": -1}, "is not a size"),
+        (["int", logical("int", "date")], "has int twice"),
+        ([["int"]], "cannot be a branch"),
+        (None, "null is not a type"),
+    ],
+)
+def test_an_invalid_schema_is_refused_with_the_reason(tree: object, reason: str) -> None:
+    with pytest.raises(InvalidSchema, match=re.escape(reason)):
+        schema(tree)
+
+
+def test_deep_and_exponential_schemas_are_refused() -> None:
+    with pytest.raises(InvalidSchema, match="100 levels"):
+        parse(SchemaType.AVRO, '{"type":"array","items":' * 10_000 + '"int"' + "}" * 10_000, {})
+    with pytest.raises(InvalidSchema, match="100 levels"):
+        schema(doubling("int", 1000)[::-1])
+    with pytest.raises(InvalidSchema, match="defaults of the schema expand"):
+        schema(doubling(record(name="Empty"), 60, default={}))
+
+
+# Compatibility
+
+
+@pytest.mark.parametrize(
+    ("reader", "writer", "is_backward", "is_forward"),
+    [
+        ("long", "int", True, False),
+        ("double", "float", True, False),
+        ("bytes", "string", True, True),
+        (["null", "long"], "int", True, False),
+        (["null", "int"], ["int", "null"], True, True),
+        (array("long"), array("int"), True, False),
+        (record(field(["null", "int"])), record(), False, True),
+        (record(field("int", default=1)), record(), True, True),
+        (record(field("int", "b", aliases=["a"])), record(field("int")), True, False),
+        (record(namespace="x"), record(namespace="y"), True, True),
+        ([record(name="S", aliases=["R"])], record(), True, False),
+        (ENUM | {"symbols": ["A"]}, ENUM, False, True),
+        (ENUM | {"symbols": ["A"], "default": "A"}, ENUM, True, True),
+        (FIXED | {"size": 3}, FIXED, False, False),
+        (DECIMAL | {"scale": 1}, DECIMAL, True, True),
+        (record(field(["null", "R", "int"])), record(field(["null", "R"])), True, False),
+    ],
+)
+def test_a_change_is_compatible_as_in_java(
+    reader: object, writer: object, is_backward: bool, is_forward: bool
+) -> None:
+    assert (not schema(reader).cannot_read(schema(writer))) == is_backward
+    assert (not schema(writer).cannot_read(schema(reader))) == is_forward
+
+
+def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
+    """Redpanda's issue 29611."""
+    order = record(field(["null", array("Item")], "items"), name="Order")
+    old = schema(order, item=schema(record(field("long", "price"), name="Item")))
+    new = schema(order, item=schema(record(field("int", "price"), field("int"), name="Item")))
+    assert new.cannot_read(old) == [
+        "Order.items[].price: the reader's int cannot read the writer's long",
+        "Order.items[].a: the reader's field has no default, and the writer lacks it",
+    ]
+
+
+def test_shared_definitions_are_compared_once() -> None:
+    narrow, wide = schema(doubling("int", 60)), schema(doubling("long", 60))
+    assert wide.cannot_read(narrow) == []
+    assert len(narrow.cannot_read(wide)) == 100
+
+
+def test_a_comparison_that_goes_too_deep_says_so() -> None:
+    links = schema(record(name="T0")), schema(record(name="T0"))
+    for n in range(120):
+        tree = record(field(f"T{n}"), name=f"T{n + 1}")
+        links = schema(tree, last=links[0]), schema(tree, last=links[1])
+    assert "too complex" in links[0].cannot_read(links[1])[0]
+
+
+# Values
+
+
+@pytest.mark.parametrize(
+    ("tree", "value", "in_python"),
+    [
+        ("long", -(2**63), -(2**63)),
+        ("boolean", True, True),
+        ("float", 0.1, 0.1),
+        ("double", "NaN", float("nan")),
+        ("double", "-Infinity", float("-inf")),
+        ("string", "é😀", "é😀"),
+        ("bytes", "\0ÿ", b"\0\xff"),
+        (FIXED, "aÿ", b"a\xff"),
+        ({"type": "map", "values": array(ENUM)}, {"k": ["B"], "": []}, {"k": ["B"], "": []}),
+        (["null", "string", "int"], "x", "x"),
+        (["null", "int", "long"], None, None),
+        (["null", "int", "long"], {"long": 2**40}, 2**40),
+        (["string", "bytes"], {"bytes": "x"}, b"x"),
+        (["int", {"type": "map", "values": "int"}], {"int": 1}, {"int": 1}),
+        (
+            [record(field("int")), record(field("string"), name="x.S")],
+            {"x.S": {"a": ""}},
+            {"a": ""},
+        ),
+        (DECIMAL, "-0.05", Decimal("-0.05")),
+        (DECIMAL | FIXED | {"size": 3}, "1.28", Decimal("1.28")),
+        (logical("int", "date"), "1969-12-31", date(1969, 12, 31)),
+        (logical("int", "time-millis"), "01:02:03.004", time(1, 2, 3, 4000)),
+        (
+            logical("long", "timestamp-micros"),
+            "1969-12-31T23:59:58.000001Z",
+            datetime(1969, 12, 31, 23, 59, 58, 1, UTC),
+        ),
+        (logical("long", "local-timestamp-nanos"), "1970-01-01T00:00:00.000000007", 7),
+        (logical("long", "local-timestamp-millis"), 2**62, 2**62),
+    ],
+)
+@pytest.mark.filterwarnings("ignore::avro.errors.IgnoredLogicalType")
+def test_a_value_has_the_bytes_that_the_package_avro_writes(
+    tree: object, value: object, in_python: Any
+) -> None:
+    expected = io.BytesIO()
+    writer = avro.io.DatumWriter(avro.schema.parse(json.dumps(tree)))
+    writer.write(in_python, avro.io.BinaryEncoder(expected))
+    assert schema(tree).encode(value) == expected.getvalue()
+    assert schema(tree).decode(expected.getvalue()) == value
+
+
+@pytest.mark.parametrize(
+    ("tree", "given", "decoded"),
+    [
+        (["null", "string"], {"string": "x"}, "x"),
+        (["int", "long"], 2**40, {"long": 2**40}),
+        (["int", "long"], {"long": 1}, {"long": 1}),
+        (["null", DECIMAL], 1.5, "1.50"),
+        (record(field(DECIMAL, default="\x01")), {}, {"a": "0.01"}),
+        (logical("int", "date"), 1, "1970-01-02"),
+        (logical("long", "timestamp-millis"), "2024-01-01T01:00+01:00", "2024-01-01T00:00:00.000Z"),
+        (
+            FIXED | {"size": 16, "logicalType": "uuid"},
+            "0" * 31 + "A",
+            "00000000-0000-0000-0000-00000000000a",
+        ),
+    ],
+)
+def test_a_value_can_be_given_in_other_forms(tree: object, given: object, decoded: object) -> None:
+    assert schema(tree).decode(schema(tree).encode(given)) == decoded
+
+
+def test_an_array_can_have_blocks_with_sizes() -> None:
+    assert schema(array("int")).decode(b"\x01\x02\x02\x02\x04\0") == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("tree", "value", "reason"),
+    [
+        (record(field(array("int"))), {"a": [1, "x"]}, 'R.a[1]: "x" is no value of int'),
+        (record(field("int")), {}, "R.a: the field is missing"),
+        (["null", record()], {"b": 1}, 'record R has no field "b"'),
+        ("int", 2**31, "outside the range of int"),
+        ("int", True, "true is no value of int"),
+        ("float", 1e300, "is no value of float"),
+        ("bytes", "€", "is no value of bytes"),
+        (ENUM, "C", "which has A, B"),
+        (FIXED, "abc", "the value has 3 bytes"),
+        (DECIMAL, "1.234", "keeps 2 digits"),
+        (DECIMAL, "1234", "the precision is 5"),
+        (logical("int", "date"), "today", "is no date"),
+    ],
+)
+def test_a_wrong_value_is_refused_with_its_place(tree: object, value: object, reason: str) -> None:
+    with pytest.raises(InvalidValue, match=re.escape(reason)):
+        schema(tree).encode(value)
+
+
+@pytest.mark.parametrize(
+    ("tree", "data", "reason"),
+    [
+        (array("null"), b"\xfe" + b"\xff" * 7 + b"\x7f", "too many parts"),
+        (doubling("null", 60), b"\x78", "too many parts"),
+        (record(field("R")), b"", "100 levels"),
+        ("bytes", b"\xfe" + b"\xff" * 7 + b"\x7f", "ends too early"),
+        ("string", b"\x01", "negative"),
+        ("string", b"\x02\xff", "not UTF-8"),
+        ("long", b"\xff" * 11, "more than 10 bytes"),
+        (record(field(["null", "int"])), b"\x01", "R.a: the data has the branch number -1"),
+        ("int", b"\0\0", "ends after 1 of 2 bytes"),
+    ],
+)
+def test_hostile_bytes_are_refused(tree: object, data: bytes, reason: str) -> None:
+    with pytest.raises(InvalidValue, match=re.escape(reason)):
+        schema(tree).decode(data)
+
+
+def test_a_value_that_could_take_exponentially_many_branches_is_refused() -> None:
+    either = ["R", record(field(["R", "S"]), name="S")]
+    value: object = 1
+    for _ in range(40):
+        value = {"a": value}
+    with pytest.raises(InvalidValue, match="too many parts"):
+        schema(record(field(either))).encode(value)
