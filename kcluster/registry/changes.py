@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec import DecodeError, json
 from msgspec.structs import replace
 
 from kcluster.registry import records as r
@@ -32,6 +33,8 @@ class Candidate:
     text: str
     """The canonical text, or the normalized one."""
     is_normalized: bool
+    sorted_text: str
+    """The text as karapace stores it, which has lost the order of the keys of JSON."""
 
 
 def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candidate:
@@ -45,7 +48,12 @@ def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candida
     given = replace(given, references=tuple(references) or None)
     schema = subjects.parsed.new(given)
     normalize = normalize or bool(subjects.config(given.subject).normalize)
-    return Candidate(given, schema, schema.normalized() if normalize else schema.text, normalize)
+    text = schema.normalized() if normalize else schema.text
+    try:
+        sorted_text = json.encode(json.decode(given.schema), order="sorted").decode()
+    except DecodeError:
+        sorted_text = text
+    return Candidate(given, schema, text, normalize, sorted_text)
 
 
 def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
@@ -53,13 +61,23 @@ def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
     return (
         stored.type == new.given.type
         and order(stored.references or ()) == order(new.given.references or ())
-        and subjects.parsed.has_text(stored, new.text, normalize=new.is_normalized)
+        and (
+            stored.schema == new.sorted_text
+            or subjects.parsed.has_text(stored, new.text, normalize=new.is_normalized)
+        )
     )
 
 
 def find(subjects: Subjects, new: Candidate, versions: Sequence[Version]) -> Version | None:
     """The newest of these versions that has this schema."""
     return next((each for each in reversed(versions) if is_same(subjects, new, each)), None)
+
+
+def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None:
+    """The same without parsing, for a text that another registry accepts and this one does not."""
+    wanted = given.schema, given.type, given.references or ()
+    same = [each for each in versions if (each.schema, each.type, each.references or ()) == wanted]
+    return same[-1] if same else None
 
 
 def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Version]) -> list[str]:
@@ -91,9 +109,9 @@ def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Vers
 # --- registering --------------------------------------------------------------------------
 
 
-def register(subjects: Subjects, new: Candidate) -> tuple[list[Entry], Version]:
+def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[list[Entry], Version]:
     """No record is needed if the subject has this schema already."""
-    given, subject = new.given, new.given.subject
+    subject = given.subject
     versions = subjects.versions(subject, deleted=True)
     live = [each for each in versions if not each.deleted]
     fitting = [
@@ -101,6 +119,9 @@ def register(subjects: Subjects, new: Candidate) -> tuple[list[Entry], Version]:
         for each in live
         if given.id in (NOT_GIVEN, each.id) and given.version in (NOT_GIVEN, each.version)
     ]
+    if known := find_verbatim(given, fitting):
+        return [], known
+    new = candidate(subjects, given, normalize=normalize)
     if known := find(subjects, new, fitting):
         return [], known
     _ensure_writable(subjects, subject)
@@ -109,9 +130,8 @@ def register(subjects: Subjects, new: Candidate) -> tuple[list[Entry], Version]:
         added = _imported(subjects, new, number if given.version == NOT_GIVEN else given.version)
     else:
         _ensure_follows(subjects, new, live, number)
-        added = replace(given, version=number, schema=new.text)
-        same = find(subjects, new, versions) or subjects.with_guid(added.global_id())
-        if same is not None and is_same(subjects, new, same):
+        added = replace(new.given, version=number, schema=new.text)
+        if same := find(subjects, new, versions) or _in_any_subject(subjects, new):
             # An id has one text under all subjects.
             added = replace(same, subject=subject, version=number, deleted=False)
         else:
@@ -119,6 +139,15 @@ def register(subjects: Subjects, new: Candidate) -> tuple[list[Entry], Version]:
     if max(added.id, added.version) > r.NUMBER_MAX:
         raise _forbidden(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
     return [*_saved_id(subjects, added.id), entry_of(added)], added
+
+
+def _in_any_subject(subjects: Subjects, new: Candidate) -> Version | None:
+    """Looks for the usual forms of the text. Other forms would need all schemas to be parsed."""
+    for text in dict.fromkeys([new.text, new.sorted_text, new.given.schema]):
+        for each in subjects.with_guid(replace(new.given, schema=text).global_id()):
+            if not (each.metadata or each.rule_set) and is_same(subjects, new, each):
+                return each
+    return None
 
 
 def _ensure_follows(subjects: Subjects, new: Candidate, live: list[Version], number: int) -> None:

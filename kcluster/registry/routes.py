@@ -153,7 +153,7 @@ def _text_by_id(subjects: Subjects, request: Request) -> object:
 
 @_route("GET", Needs.KNOWN, "/schemas/guids/{guid}")
 def _schema_by_guid(subjects: Subjects, request: Request) -> object:
-    if found := subjects.with_guid(request.named["guid"].lower()):
+    if found := next(subjects.with_guid(request.named["guid"].lower()), None):
         return _schema_fields(subjects, request, found)
     raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
@@ -229,14 +229,8 @@ def _referrers(subjects: Subjects, request: Request) -> object:
 @_route("POST", Needs.CURRENT, "/subjects/{subject}")
 def _look_up(subjects: Subjects, request: Request) -> object:
     versions = subjects.existing(request.subject, deleted=request.flag("deleted"))
-    try:
-        found = changes.find(subjects, _candidate(subjects, request), versions)
-    except InvalidSchema:
-        # Another registry may have accepted this text.
-        given = request.schema()
-        found = next((each for each in reversed(versions) if each.schema == given.schema), None)
-        if found is None or tuple(found.references or ()) != given.references:
-            raise
+    found = changes.find_verbatim(request.schema(), versions)
+    found = found or changes.find(subjects, _candidate(subjects, request), versions)
     if found is None:
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     return _version_fields(subjects, request, found)
@@ -244,7 +238,8 @@ def _look_up(subjects: Subjects, request: Request) -> object:
 
 @_route("POST", Needs.WRITE, "/subjects/{subject}/versions")
 def _register(subjects: Subjects, request: Request) -> object:
-    entries, version = changes.register(subjects, _candidate(subjects, request))
+    normalize = request.flag("normalize")
+    entries, version = changes.register(subjects, request.schema(), normalize=normalize)
     if not request.takes_new_fields:
         return Decision(entries, {"id": version.id})
     # The version is not stored yet, so the cache of parsed schemas must not get it.

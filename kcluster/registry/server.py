@@ -137,6 +137,7 @@ class _Input(io.RawIOBase):
 
 class _Connection(http.server.BaseHTTPRequestHandler):
     protocol_version = default_request_version = "HTTP/1.1"
+    raw_requestline: bytes
 
     def __init__(self, connection: socket.socket, server: Server, *, lacks_tls: bool) -> None:
         self._socket, self._server, self._lacks_tls = connection, server, lacks_tls
@@ -156,6 +157,12 @@ class _Connection(http.server.BaseHTTPRequestHandler):
                     self.handle_one_request()
                 except RegistryError as error:
                     self.send_error(error.code, error.message)
+
+    def parse_request(self) -> bool:
+        # curl sends UTF-8 without percent signs, which the base class would decode as Latin-1.
+        line = self.raw_requestline
+        self.raw_requestline = re.sub(rb"[\x80-\xff]", lambda high: b"%%%X" % ord(high[0]), line)
+        return super().parse_request()
 
     def handle_expect_100(self) -> bool:
         super().handle_expect_100()
@@ -190,9 +197,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
         takes_new = self.headers.get("Confluent-Accept-Unknown-Properties", "").lower() == "true"
-        # The base class decodes the path as Latin-1. curl sends UTF-8 without percent signs.
-        target = re.sub("[\x80-\xff]", lambda found: f"%{ord(found[0]):X}", self.path)
-        request = Request.of(target, body, takes_new_fields=takes_new)
+        request = Request.of(self.path, body, takes_new_fields=takes_new)
         route = route_of("GET" if self.command == "HEAD" else self.command, request)
         is_write = route.needs is Needs.WRITE
         # Browsers send Origin with each POST, PUT and DELETE. The registry has no pages, so every

@@ -53,6 +53,8 @@ class Store:
         self._subjects, self._position = Subjects(), Position()
         self._is_cut_off = False
         """Whether the last attempt to catch up has failed."""
+        self._is_whole = False
+        """Whether `_subjects` has reached the end of the topic at some time."""
         self._compacted_id: bytes | None = None
         """The id of the topic whose cleanup policy has been checked."""
         self._read_back: dict[int, Entry] | None = None
@@ -76,11 +78,13 @@ class Store:
                     self._read_back = None
         if needs is Needs.KNOWN:
             try:
-                self._catch_up(Deadline(KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS))
+                wait_ms = KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS
+                self._catch_up(Deadline(min(wait_ms, self._timeout_ms)))
             except RegistryError:
                 self._is_cut_off = True
                 with contextlib.suppress(RegistryError), self._state:
-                    return decide(self._subjects).answer
+                    if self._is_whole:
+                        return decide(self._subjects).answer
                 self._catch_up(deadline)
         else:
             self._catch_up(deadline)
@@ -132,13 +136,14 @@ class Store:
         with self._state:
             read_back = self._read_back
             if read.starts_again:
-                self._subjects = Subjects()
+                self._subjects, self._is_whole = Subjects(), False
             for each in read.records:
                 if why := self._subjects.replay(each.offset, each.key, each.value):
                     damage.append(f"the record at offset {each.offset}: {why}")
                 if read_back is not None:
                     read_back[each.offset] = Entry(each.key or b"", each.value)
             self._position = read.position
+            self._is_whole |= read.is_at_end
         for what in damage:
             _log.warning("the registry passes over a part of %s, %s", TOPIC, what)
 

@@ -6,7 +6,7 @@ records to write. Replaying parses no schema, so its cost does not depend on the
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
 import msgspec
@@ -183,8 +183,8 @@ class Subjects:
         """Any version with this id, also a soft-deleted one."""
         return next(map(self.at, self._by_id.get(schema_id, ())), None)
 
-    def with_guid(self, guid: str) -> Version | None:
-        return next(map(self.at, self._by_guid.get(guid, ())), None)
+    def with_guid(self, guid: str) -> Iterator[Version]:
+        return filter(None, map(self.at, self._by_guid.get(guid, ())))
 
     def users_of(self, schema_id: int, *, deleted: bool) -> list[Version]:
         return self._all_at(self._by_id.get(schema_id, ()), deleted)

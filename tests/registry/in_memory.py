@@ -1,0 +1,78 @@
+"""A registry whose topic is a list, for tests without sockets."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+
+from kcluster.registry.errors import RegistryError
+from kcluster.registry.records import Entry
+from kcluster.registry.request import Request
+from kcluster.registry.routes import Needs, route_of
+from kcluster.registry.store import Decide, Store
+from kcluster.registry.subjects import Subjects
+
+
+class InMemory(Store):
+    def __init__(self, log: Iterable[Entry] = ()) -> None:
+        self.log: list[Entry] = []
+        self.subjects = Subjects()
+        self.damage: list[str] = []
+        self.append(log)
+
+    def append(self, entries: Iterable[Entry]) -> None:
+        for entry in entries:
+            if why := self.subjects.replay(len(self.log), *entry):
+                self.damage.append(why)
+            self.log.append(entry)
+
+    def compacted(self) -> InMemory:
+        """A new registry that reads what compaction leaves of the log, without tombstones."""
+        last = {entry.key: offset for offset, entry in enumerate(self.log)}
+        kept = [self.log[offset] for offset in sorted(last.values())]
+        return InMemory(entry for entry in kept if entry.value is not None)
+
+    def answer(self, needs: Needs, decide: Decide) -> object:
+        decision = decide(self.subjects)
+        assert needs is Needs.WRITE or not decision.entries
+        self.append(decision.entries)
+        return decision.answer
+
+    def __call__(self, line: str, body: object = None, *, is_new: bool = False) -> Any:
+        return ask(self, line, body, is_new=is_new)
+
+
+def ask(store: Store, line: str, body: object = None, *, is_new: bool = False) -> Any:
+    """The answer to a request such as "GET /subjects", or the code of its error."""
+    try:
+        return answer_to(store, line, body, is_new=is_new)
+    except RegistryError as error:
+        return error.code
+
+
+def answer_to(store: Store, line: str, body: object = None, *, is_new: bool = False) -> Any:
+    method, target = line.split(" ", 1)
+    data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
+    request = Request.of(target, data, takes_new_fields=is_new)
+    route = route_of(method, request)
+    answer = store.answer(route.needs, lambda subjects: route.decide(subjects, request))
+    return answer if isinstance(answer, bytes) else json.loads(msgspec.json.encode(answer))
+
+
+def record(*fields: str, name: str = "R", **more: object) -> dict[str, Any]:
+    """The body of a request with an Avro record. A field that ends with `?` has a default, and
+    `a:T` has the type T."""
+    described = [
+        {"name": label.rstrip("?"), "type": kind or "int"}
+        | ({"default": 0} if label.endswith("?") else {})
+        for label, _, kind in (each.partition(":") for each in fields)
+    ]
+    return {"schema": json.dumps({"type": "record", "name": name, "fields": described}), **more}
+
+
+def refers(*names: str, version: int = 1) -> list[dict[str, object]]:
+    """References to subjects that have the names of their types."""
+    return [{"name": name, "subject": name, "version": version} for name in names]

@@ -1,0 +1,287 @@
+"""The routes and their rules. RP and KP name issues of Redpanda and karapace, SR of Confluent."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import uuid
+from typing import Any
+
+import pytest
+
+from kcluster.registry.errors import RegistryError
+from kcluster.registry.records import NUMBER_MAX
+from tests.registry.in_memory import InMemory, answer_to, record, refers
+
+A, AB = record("a"), record("a", "b?")
+
+
+@pytest.fixture
+def ask() -> InMemory:
+    """The subject s has the versions 1 and 2, with the ids 1 and 2."""
+    registry = InMemory()
+    assert [registry("POST /subjects/s/versions", each) for each in (A, AB)] == [
+        {"id": 1},
+        {"id": 2},
+    ]
+    return registry
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("GET /", {}),
+        ("GET /subjects/", ["s"]),
+        ("GET /subjects?deleted=False&deleted_only=False&subjectPrefix=:*:", ["s"]),
+        ("GET /subjects?subjectPrefix=t", []),
+        ("GET /subjects?offset=x", 400),
+        ("GET /contexts", ["."]),
+        ("GET /contexts/./subjects/:.:s/versions", [1, 2]),
+        ("GET /subjects/s/versions?offset=1&limit=1", [2]),
+        ("GET /subjects/t/versions", 40401),
+        ("GET /subjects/t/versions/latest", 40401),
+        ("GET /subjects/s/versions/3", 40402),
+        ("GET /subjects/s/versions/0", 42202),
+        ("GET /subjects/s/versions/2147483648", 42202),
+        ("GET /subjects/s/versions/1/referencedby", []),
+        ("GET /subjects/%FF/versions", 400),
+        ("GET /schemas/types", ["AVRO", "JSON", "PROTOBUF"]),
+        ("GET /schemas/ids/3", 40403),
+        ("GET /schemas/ids/x", 40403),
+        ("GET /schemas/guids/x", 40403),
+        ("GET /schemas/ids/2/versions", [{"subject": "s", "version": 2}]),
+        ("GET /schemas/ids/2/subjects", ["s"]),
+        ("GET /config", {"compatibilityLevel": "BACKWARD"}),
+        ("GET /config/s", 40408),
+        ("GET /config/s?defaultToGlobal=True", {"compatibilityLevel": "BACKWARD"}),
+        ("GET /mode", {"mode": "READWRITE"}),
+        ("GET /mode/s", 40409),
+        ("DELETE /config/s", 40401),
+        ("DELETE /mode/s", 40401),
+        ("PUT /config", 42203),
+        ("PUT /mode", 42204),
+        ("PUT /subjects", 405),
+        ("POST /subjects/s/versions", 42201),
+        ("GET /associations/resources/-/orders?resourceType=topic", 404),
+        pytest.param("GET /associations/resources//orders", 404, id="SR 4118"),
+        pytest.param("GET /subjects/t/versions/1/referencedby", 40401, id="RP 12892"),
+    ],
+)
+def test_a_request_without_a_body_gets_this_answer(ask: InMemory, line: str, expected: Any) -> None:
+    assert ask(line) == expected
+
+
+def test_a_schema_is_found_by_id_version_guid_and_text(ask: InMemory) -> None:
+    text = ask("GET /schemas/ids/2/schema").decode()
+    latest = {"subject": "s", "version": 2, "id": 2, "schema": text}
+    assert ask("GET /subjects/s/versions/latest") == ask("POST /subjects/s", AB) == latest
+    assert ask("GET /schemas?latestOnly=true") == [latest]
+    assert ask("GET /subjects/s/versions/-1/schema").decode() == text
+    assert ask("GET /schemas/ids/2?fetchMaxId=true") == {"schema": text, "maxId": 2}
+    guid = uuid.UUID(bytes=hashlib.md5(text.encode()).digest())
+    assert ask(f"GET /schemas/guids/{guid}") == {"schema": text}
+    assert ask("POST /subjects/s", record("c")) == 40403
+
+
+def test_new_fields_go_only_to_clients_that_accept_them_kp_435(ask: InMemory) -> None:
+    assert ask("POST /subjects/s/versions", A) == {"id": 1}
+    answer = ask("POST /subjects/s/versions", A, is_new=True)
+    assert answer.keys() == {"id", "version", "guid", "subject", "schema", "schemaType", "deleted"}
+
+
+def test_a_schema_that_is_registered_twice_has_one_version_rp_16213_kp_442(ask: InMemory) -> None:
+    before = len(ask.log)
+    spaced = {"schema": json.dumps(json.loads(A["schema"]), indent=3, sort_keys=True)}
+    assert ask("POST /subjects/s/versions", spaced) == {"id": 1}
+    assert len(ask.log) == before
+    assert ask("POST /subjects/other/versions", spaced) == {"id": 1}
+
+
+def test_null_and_unknown_fields_are_accepted_rp_23038(ask: InMemory) -> None:
+    nulls = dict.fromkeys(["metadata", "ruleSet", "references", "schemaType", "id", "version", "x"])
+    assert ask("POST /subjects/s/versions/?normalize=False", A | nulls) == {"id": 1}
+
+
+def test_a_subject_can_have_a_slash_kafka_ui_1995(ask: InMemory) -> None:
+    assert ask("POST /subjects/a%2Fb.proto/versions", A) == {"id": 1}
+    assert ask("GET /subjects") == ["a/b.proto", "s"]
+    assert ask("POST /subjects/a%0Ab/versions", A) == 42208
+    assert ask(f"POST /subjects/{'x' * 1001}/versions", A) == 42208
+
+
+def test_normalizing_makes_schemas_with_another_order_the_same(ask: InMemory) -> None:
+    first = {"schemaType": "JSON", "schema": '{"type":"string","title":"t","minLength":1}'}
+    second = {"schemaType": "JSON", "schema": '{"title":"t","type":"string","minLength":1}'}
+    assert ask("POST /subjects/j/versions", first) == {"id": 3}
+    assert ask("POST /subjects/j", second) == 40403
+    assert ask("POST /subjects/j?normalize=true", second)["id"] == 3
+    assert ask("PUT /config/j", {"normalize": True}) == {"normalize": True}
+    assert ask("POST /subjects/j/versions", second) == {"id": 3}
+
+
+@pytest.mark.parametrize(
+    ("line", "body", "reason"),
+    [
+        ("GET /contexts/.dev/subjects", None, "contexts"),
+        ("POST /subjects/:.dev:s/versions", A, "contexts"),
+        ("GET /schemas/ids/1?subject=:.dev:", None, "contexts"),
+        ("POST /subjects/s/versions", A | {"ruleSet": {"domainRules": [{}]}}, "rules"),
+        ("PUT /config", {"defaultRuleSet": {"domainRules": [{}]}}, "rules"),
+        ("POST /subjects/s/versions", A | {"metadata": {"properties": {"a": "b"}}}, "metadata"),
+        ("POST /exporters", None, "exporters"),
+        ("POST /subjects/s/versions", {"schema": {"type": "int"}}, r"Expected `str.*\$.schema"),
+        ("POST /subjects/s/versions", A | {"schemaType": "XML"}, "'XML' is none of AVRO"),
+        ("POST /subjects/s/versions", {"schema": " " * (1 << 20) + '"int"'}, "limit is 1,048,576"),
+    ],
+)
+def test_a_refusal_with_422_names_its_reason(
+    ask: InMemory, line: str, body: object, reason: str
+) -> None:
+    with pytest.raises(RegistryError, match=reason) as raised:
+        answer_to(ask, line, body)
+    assert raised.value.status == 422
+
+
+@pytest.mark.parametrize("body", [b"{", b"\xff", b'{"x":' + b"[" * 100_000], ids=len)
+def test_a_body_that_is_no_json_is_a_bad_request(ask: InMemory, body: bytes) -> None:
+    assert ask("POST /subjects/s/versions", body) == 400
+
+
+# --- levels
+
+
+@pytest.mark.parametrize(
+    ("level", "accepted"),
+    [
+        ("NONE", "adds_required drops_default drops_first has_nothing"),
+        ("BACKWARD", "drops_default drops_first has_nothing"),
+        ("BACKWARD_TRANSITIVE", "drops_first has_nothing"),
+        ("FORWARD", "adds_required drops_default drops_first"),
+        ("FORWARD_TRANSITIVE", "adds_required drops_default"),
+        ("FULL", "drops_default drops_first"),
+        ("FULL_TRANSITIVE", ""),
+    ],
+)
+def test_each_level_accepts_its_changes(level: str, accepted: str) -> None:
+    ask = InMemory()
+    ask("PUT /config", {"compatibility": "NONE"})
+    for each in (record("a", "k"), record("a?", "k", "b?")):
+        ask("POST /subjects/s/versions", each)
+    assert ask("PUT /config/s", {"compatibility": level.lower()}) == {"compatibility": level}
+    tried = {
+        "adds_required": record("a", "k", "c"),
+        "drops_default": record("a", "k", "b"),
+        "drops_first": record("k"),
+        "has_nothing": record(),
+    }
+    for name, body in tried.items():
+        fits = name in accepted.split()
+        assert ask("POST /compatibility/subjects/s/versions", body) == {"is_compatible": fits}
+        assert (ask.compacted()("POST /subjects/s/versions", body) != 40901) == fits
+
+
+def test_a_verbose_check_gives_reasons_kp_454(ask: InMemory) -> None:
+    answer = ask("POST /compatibility/subjects/s/versions/1?verbose=true", record("a", "added"))
+    [reason] = answer["messages"]
+    assert "version 1" in reason and "added" in reason
+    assert ask("POST /compatibility/subjects/t/versions/latest", A) == {"is_compatible": True}
+    assert ask("POST /compatibility/subjects/s/versions/3", A) == 40402
+    assert ask("POST /subjects/s/versions", {"schemaType": "JSON", "schema": "{}"}) == 40901
+
+
+# --- deletes
+
+
+def test_a_version_is_deleted_softly_and_then_for_good(ask: InMemory) -> None:
+    assert ask("DELETE /subjects/s/versions/2?permanent=true") == 40407
+    assert ask("DELETE /subjects/s/versions/latest") == 2
+    assert ask("DELETE /subjects/s/versions/2") == 40406
+    assert ask("GET /subjects/s/versions/2") == 40402
+    assert ask("GET /subjects/s/versions?deletedOnly=true") == [2]
+    assert ask("POST /subjects/s?deleted=true", AB)["version"] == 2
+    assert "schema" in ask("GET /schemas/ids/2")
+    assert ask("DELETE /subjects/s/versions/2?permanent=true") == 2
+    assert ask("GET /schemas/ids/2") == 40403
+
+
+def test_a_subject_is_deleted_softly_with_its_level_and_then_for_good(ask: InMemory) -> None:
+    ask("PUT /config/s", {"compatibility": "FULL"})
+    assert ask("DELETE /subjects/s?permanent=true") == 40405
+    assert ask("DELETE /subjects/s") == [1, 2]
+    assert (ask("DELETE /subjects/s"), ask("GET /config/s")) == (40404, 40408)
+    assert (ask("GET /subjects"), ask("GET /subjects?deletedOnly=true")) == ([], ["s"])
+    assert ask("DELETE /subjects/s?permanent=true") == [1, 2]
+    assert ask("DELETE /subjects/s") == 40401
+
+
+def test_registering_after_deletes_lists_a_new_version_rp_18561(ask: InMemory) -> None:
+    ask("DELETE /subjects/s")
+    assert ask("POST /subjects/s/versions", A) == {"id": 1}
+    assert ask("GET /subjects/s/versions") == ask.compacted()("GET /subjects/s/versions") == [3]
+
+
+# --- references
+
+
+def test_a_schema_cannot_be_deleted_while_another_refers_to_it(ask: InMemory) -> None:
+    outer = record("x:In", references=refers("In", version=-1))
+    assert ask("POST /subjects/out/versions", outer) == 42201
+    ask("POST /subjects/In/versions", record("a", name="In"))
+    assert ask("POST /subjects/out/versions", outer) == {"id": 4}
+    assert ask("GET /schemas/ids/4")["references"] == refers("In")
+    assert ask("GET /subjects/In/versions/1/referencedby") == [4]
+    assert ask("DELETE /subjects/In") == ask("DELETE /subjects/In/versions/1") == 42206
+    assert ask("DELETE /subjects/out") == ask("DELETE /subjects/In") == [1]
+    assert ask("POST /subjects/out/versions", record("x:In", references=refers("In"))) == 42201
+    assert ask("DELETE /subjects/In?permanent=true") == 42206
+
+
+def test_a_field_that_is_added_in_a_referenced_schema_is_found_rp_29611(ask: InMemory) -> None:
+    ask("PUT /config/In", {"compatibility": "NONE"})
+    for fields in (["a"], ["a", "b"]):
+        ask("POST /subjects/In/versions", record(*fields, name="In"))
+    assert ask("POST /subjects/o/versions", record("x:In", references=refers("In"))) == {"id": 5}
+    newer = record("x:In", references=refers("In", version=2))
+    assert ask("POST /subjects/o/versions", newer) == 40901
+
+
+def test_a_version_that_was_replaced_is_parsed_again(ask: InMemory) -> None:
+    check = "POST /compatibility/subjects/s/versions/1"
+    assert ask(check, record("c")) == {"is_compatible": False}
+    ask("DELETE /subjects/s")
+    ask("DELETE /subjects/s?permanent=true")
+    ask("POST /subjects/s/versions", record("c"))
+    assert ask(check, record("c")) == {"is_compatible": True}
+
+
+# --- modes
+
+
+def test_a_read_only_registry_refuses_changes_and_still_finds_schemas(ask: InMemory) -> None:
+    assert ask("PUT /mode", {"mode": "READONLY"}) == {"mode": "READONLY"}
+    assert ask("POST /subjects/s/versions", A) == {"id": 1}
+    assert ask("POST /subjects/t/versions", A) == ask("DELETE /subjects/s") == 42205
+    assert ask("PUT /config", {"compatibility": "NONE"}) == 42205
+    ask("PUT /mode/t", {"mode": "READWRITE"})
+    assert ask("POST /subjects/t/versions", A) == {"id": 1}
+    assert ask("DELETE /mode/t") == {"mode": "READWRITE"}
+    assert ask("GET /mode/t?defaultToGlobal=true") == {"mode": "READONLY"}
+
+
+def test_an_import_keeps_id_version_and_text_and_replaces_nothing(ask: InMemory) -> None:
+    new = record("z", id=70, version=9)
+    assert ask("POST /subjects/s/versions", new) == 42205
+    assert ask("PUT /mode", {"mode": "IMPORT"}) == 42205
+    assert ask("PUT /mode?force=true", {"mode": "IMPORT"}) == {"mode": "IMPORT"}
+    assert [ask("POST /subjects/s/versions", new) for _ in range(2)] == [{"id": 70}] * 2
+    assert ask("GET /subjects/s/versions/9")["schema"] == new["schema"]
+    for refused in (record("y"), record("y", id=70), record("y", id=71, version=9)):
+        assert ask("POST /subjects/s/versions", refused) == 42205
+    ask("PUT /mode", {"mode": "READWRITE"})
+    assert ask("POST /subjects/t/versions", record("y")) == {"id": 71}
+
+
+def test_no_id_is_given_out_above_the_highest_that_a_record_can_name(ask: InMemory) -> None:
+    ask("PUT /mode/t", {"mode": "IMPORT"})
+    assert ask("POST /subjects/t/versions", record("y", id=NUMBER_MAX)) == {"id": NUMBER_MAX}
+    assert ask("POST /subjects/u/versions", record("z")) == 42205

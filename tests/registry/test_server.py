@@ -1,0 +1,121 @@
+"""HTTP, over a pair of connected sockets."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from kcluster.registry import server
+from kcluster.registry.errors import RegistryError
+from tests.registry.in_memory import InMemory
+
+BODY = b'{"schema":"\\"int\\""}'
+REGISTER = b"POST /subjects/s/versions HTTP/1.1\r\n"
+SIZED = b"Content-Length: %d\r\n\r\n%s" % (len(BODY), BODY)
+LIST = b"GET /subjects HTTP/1.1\r\n\r\n"
+
+
+def talk(sent: bytes, check: server.Check | None = None) -> list[tuple[int, object]]:
+    """The status and the body of each answer; of an error, its code."""
+    ours, theirs = socket.socketpair()
+    with ours, ThreadPoolExecutor(1) as pool, ours.makefile("rb") as stream:
+        served = pool.submit(server.Server(InMemory(), None, check).talk, theirs)
+        ours.sendall(sent)
+        ours.shutdown(socket.SHUT_WR)
+        served.result()
+        answers: list[tuple[int, object]] = []
+        is_open = True
+        while is_open and (line := stream.readline()):
+            status, headers = int(line.split()[1]), http.client.parse_headers(stream)
+            is_open = headers["Connection"] != "close"
+            body = None
+            if status != 100 and (answers or not sent.startswith(b"HEAD")):
+                assert headers["Content-Type"] == server.CONTENT_TYPE
+                body = json.loads(stream.read(int(headers["Content-Length"])))
+            answers.append((status, body["error_code"] if body and status >= 400 else body))
+        return answers
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        SIZED,
+        pytest.param(b"Content-Type: \r\n" + SIZED, id="KP 1267"),
+        b"Content-Type: application/octet-stream\r\n" + SIZED,
+        b"Transfer-Encoding: chunked\r\n\r\n1;x\r\n{\r\n13\r\n%s\r\n0\r\nA: b\r\n\r\n" % BODY[1:],
+    ],
+)
+def test_a_connection_serves_another_request_after_any_form_of_body(rest: bytes) -> None:
+    assert talk(REGISTER + rest + LIST) == [(200, {"id": 1}), (200, ["s"])]
+
+
+def test_head_has_no_body_and_a_client_may_ask_before_it_sends_one() -> None:
+    sent = b"HEAD /subjects HTTP/1.1\r\n\r\n" + REGISTER + b"Expect: 100-continue\r\n" + SIZED
+    assert talk(sent) == [(200, None), (100, None), (200, {"id": 1})]
+
+
+def test_a_subject_may_be_sent_as_utf_8_without_percent_signs() -> None:
+    sent = "POST /subjects/voilà-…/versions HTTP/1.1\r\n".encode() + SIZED + LIST
+    assert talk(sent)[1] == (200, ["voilà-…"])
+
+
+@pytest.mark.parametrize("origin", [b"https://example.com", b"null", b"http://localhost:8081"])
+def test_a_web_page_cannot_change_the_registry(origin: bytes) -> None:
+    headers = b"Host: localhost:8081\r\nOrigin: %s\r\n" % origin
+    assert talk(REGISTER + headers + SIZED + LIST) == [(403, 40301), (200, [])]
+
+
+def test_the_access_check_gets_lookups_as_reads_and_can_refuse() -> None:
+    seen = []
+
+    def check(authorization: str | None, is_write: bool, _: socket.socket) -> None:
+        seen.append((authorization, is_write))
+        raise RegistryError(40101, "no")
+
+    lookup = b"POST /subjects/s HTTP/1.1\r\nAuthorization: Basic x\r\n" + SIZED
+    assert talk(lookup + REGISTER + SIZED, check) == [(401, 40101)] * 2
+    assert seen == [("Basic x", False), (None, True)]
+
+
+@pytest.mark.parametrize(
+    ("sent", "status"),
+    [
+        (b"nonsense\r\n\r\n", 400),
+        (REGISTER + b"Content-Length: -1\r\n\r\n", 400),
+        (REGISTER + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n", 400),
+        (REGISTER + b"Transfer-Encoding: chunked\r\n\r\nx\r\n", 400),
+        (REGISTER + b"A: %s\r\n" % (b"a" * 30_000) * 3, 431),
+        (REGISTER + b"Content-Length: 10000000\r\n\r\n" + b" " * 10_000_000, 413),
+    ],
+    ids=lambda value: value if isinstance(value, int) else "",
+)
+def test_what_is_no_valid_request_gets_an_error_in_json(sent: bytes, status: int) -> None:
+    assert talk(sent) == [(status, status)]
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET /sub", REGISTER + SIZED[:-1], LIST])
+def test_a_silent_connection_is_closed(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "IDLE_MS", 10)
+    ours, theirs = socket.socketpair()
+    with ours:
+        ours.sendall(sent)
+        server.Server(InMemory(), None, None).talk(theirs)
+    assert theirs.fileno() == -1
+
+
+def test_a_large_body_that_was_refused_or_cut_short_frees_its_place() -> None:
+    shared = server.Server(InMemory(), None, None)
+    for missing in [0, 1] * server.LARGE_BODIES_MAX:
+        ours, theirs = socket.socketpair()
+        talking = threading.Thread(target=shared.talk, args=(theirs,))
+        talking.start()
+        with ours:
+            size = 2 * server.SMALL_BODY_BYTES
+            ours.sendall(REGISTER + b"Content-Length: %d\r\n\r\n" % (size + missing) + b" " * size)
+        talking.join()
+    assert all(shared.large_bodies.acquire(False) for _ in range(server.LARGE_BODIES_MAX))
