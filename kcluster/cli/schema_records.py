@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 from collections.abc import Mapping
+from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -130,10 +131,13 @@ class _Encoder:
     def _encoded(self, content: bytes, place: str) -> bytes:
         """`content` is JSON, or a string without its quotes. `place` names it in errors."""
         try:
-            return values.encode(self._schema, self._id, json.loads(content), self._message)
+            # JSON Schema stores the text of a number, which a float could change.
+            number = Decimal if self._schema.type is SchemaType.JSON else float
+            value = json.loads(content, parse_float=number)
+            return values.encode(self._schema, self._id, value, self._message)
         except InvalidValue as error:
             what, why = f"{place} does not fit {self._name}", str(error)
-        except (ValueError, RecursionError) as error:
+        except (ValueError, ArithmeticError, RecursionError) as error:
             what, why = f"{place} is not JSON", str(error).replace("line 1 ", "at ")
         if content.lstrip()[:1] not in (b"{", b"[", b'"'):
             with contextlib.suppress(InvalidValue, UnicodeError):

@@ -8,7 +8,6 @@ With Protobuf, the path of the message type follows the id or the GUID.
 
 from __future__ import annotations
 
-import json
 import threading
 import time
 import uuid
@@ -22,6 +21,7 @@ import msgspec
 from kcluster.errors import KclusterError, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Refused, RegistryClient, Unreachable
+from kcluster.schemas import json_text
 from kcluster.schemas.schema import InvalidValue, Schema
 from kcluster.wire.records import Header
 
@@ -62,9 +62,9 @@ class Decoded:
 
     def json(self) -> bytes:
         try:
-            return msgspec.json.encode(self.value)
+            return msgspec.json.Encoder(decimal_format="number").encode(self.value)
         except UnicodeEncodeError:  # half of a surrogate pair, which JSON can only escape
-            return json.dumps(self.value, separators=(",", ":")).encode()
+            return json_text.write(self.value).encode()
 
     def with_value(self, value: object) -> bytes:
         """The key or value of a record that has the same headers, schema and message type, but
