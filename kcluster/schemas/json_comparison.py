@@ -374,7 +374,7 @@ class _Comparison:
         """None if RE2 refuses the pattern. Other engines can take exponential time."""
         if pattern not in self._patterns:
             self._spend(2000 + 50 * min(len(pattern), json_patterns.PATTERN_CHARS_MAX))
-            self._patterns[pattern] = json_patterns.compiled(pattern)
+            self._patterns[pattern] = json_patterns.compiled(pattern, memory_bytes=1 << 18)
         compiled = self._patterns[pattern]
         if compiled is None:
             self._spend(1)

@@ -25,7 +25,7 @@ def is_balanced(pattern: str) -> bool:
     return depth == 0 and not is_in_class
 
 
-def compiled(pattern: str) -> Any:
+def compiled(pattern: str, memory_bytes: int) -> Any:
     """An object that searches in bytes. None if the pattern is too large, or needs a feature that
     RE2 lacks, such as lookahead."""
     import re2  # noqa: PLC0415 - few schemas need it
@@ -33,7 +33,7 @@ def compiled(pattern: str) -> Any:
     if len(pattern) > PATTERN_CHARS_MAX:
         return None
     options = re2.Options()
-    options.max_mem = 1 << 18
+    options.max_mem = memory_bytes
     options.log_errors = False
     pattern = _ESCAPE.sub(lambda found: rf"\x{{{found[1]}}}" if found[1] else found[0], pattern)
     try:

@@ -59,7 +59,7 @@ def _number(text: str) -> int | Decimal:
 def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator[Any]:
     """Python's `re` evaluates only what RE2 lacks, such as lookahead, since it can be slow."""
     if isinstance(value, str):
-        compiled = json_patterns.compiled(pattern)
+        compiled = json_patterns.compiled(pattern, memory_bytes=8 << 20)
         if compiled is None:
             found = re.search(pattern, value)
         else:

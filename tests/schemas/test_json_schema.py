@@ -263,6 +263,7 @@ def test_bytes_that_are_not_json_are_refused(data: bytes) -> None:
         ({**DRAFT_2020, "$defs": {"a": record(a=TEXT)}, "$ref": "#/$defs/a",
           "unevaluatedProperties": False}, {"a": ""}, {"b": ""}),
         ({"pattern": r"^(\p{L}+)+\u0021$"}, "é!", "a" * 100),
+        ({"pattern": r"^\p{L}{1,100}$"}, "é", "1"),
         ({"pattern": "^(?!a)"}, "b", "a"),
         (record(a=False), {}, {"a": 1}),
         (tree(TEXT), {"children": [{"leaf": ""}]}, {"children": [{"leaf": 1}]}),
