@@ -7,6 +7,7 @@ gets all imported files as descriptors. It would look for each import on the dis
 
 from __future__ import annotations
 
+import hashlib
 import re
 import subprocess
 import tempfile
@@ -37,6 +38,12 @@ _TOKEN: Final = re.compile(
     r"""//[^\n]*|/\*.*?(?:\*/|\Z)|(?P<token>"(?:[^"\\\n]|\\.)*+"?|'(?:[^'\\\n]|\\.)*+'?|[\w.]+|\S)""",
     re.DOTALL,
 )
+
+_OUTPUTS_MAX: Final = 128
+_OUTPUT_BYTES_MAX: Final = 16 << 10
+_outputs: dict[bytes, bytes] = {}
+"""What protoc wrote lately, by the hash of its input. Each serializer that starts sends the same
+schemas several times."""
 
 
 class Source:
@@ -98,13 +105,8 @@ def compiled(
     for file in given.file:
         for names in import_lists(file):
             names[:] = [_PREFIX + name for name in names]
-    with tempfile.TemporaryDirectory(prefix="kcluster-protoc-") as name:
-        directory = Path(name)
-        (directory / "in").write_bytes(given.SerializeToString())
-        if isinstance(source, Source):
-            (directory / _NAME).write_bytes(source.for_protoc.encode(errors="replace"))
-        _run_protoc(directory)
-        file = FileDescriptorSet.FromString((directory / "out").read_bytes()).file[0]
+    text = source.for_protoc.encode(errors="replace") if isinstance(source, Source) else b""
+    file = FileDescriptorSet.FromString(_output(given.SerializeToString(), text)).file[0]
     for names in import_lists(file):
         names[:] = [name.removeprefix(_PREFIX) for name in names]
     if isinstance(source, Source) and source.map_entries:
@@ -116,6 +118,24 @@ def compiled(
             entry.reserved_name.remove(_MAP_ENTRY)
             entry.options.map_entry = True
     return file
+
+
+def _output(descriptors: bytes, text: bytes) -> bytes:
+    key = hashlib.sha256(descriptors).digest() + hashlib.sha256(text).digest()
+    if output := _outputs.get(key):
+        return output
+    with tempfile.TemporaryDirectory(prefix="kcluster-protoc-") as name:
+        directory = Path(name)
+        (directory / "in").write_bytes(descriptors)
+        if text:
+            (directory / _NAME).write_bytes(text)
+        _run_protoc(directory)
+        output = (directory / "out").read_bytes()
+    if len(output) <= _OUTPUT_BYTES_MAX:
+        if len(_outputs) >= _OUTPUTS_MAX:
+            _outputs.clear()
+        _outputs[key] = output
+    return output
 
 
 def _run_protoc(directory: Path) -> None:

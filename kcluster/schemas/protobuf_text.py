@@ -184,6 +184,8 @@ class Printer:
                 default = _quoted(default)
             elif field.type == Field.TYPE_BYTES:  # a descriptor has these with escapes
                 default = f'"{default}"'
+            else:
+                default = _unsigned_exponent(default)
             options.append(f"default = {default}")
         if field.json_name != re.sub(r"_+(.?)", lambda match: match[1].upper(), field.name):
             options.append(f"json_name = {_quoted(field.json_name)}")
@@ -314,7 +316,14 @@ def _literal(field: FieldDescriptor, value: Any) -> str:
         return _listed("{", members, "}")
     if field.enum_type and value in field.enum_type.values_by_number:
         return str(field.enum_type.values_by_number[value].name)
-    return _quoted(value) if isinstance(value, str | bytes) else str(value).lower()
+    if isinstance(value, str | bytes):
+        return _quoted(value)
+    return _unsigned_exponent(str(value).lower())
+
+
+def _unsigned_exponent(number: str) -> str:
+    """Wire, the parser of Java's clients, refuses `1e+20`."""
+    return number.replace("e+", "e")
 
 
 def _member(field: FieldDescriptor, value: Any) -> str:

@@ -67,7 +67,7 @@ import "google/protobuf/descriptor.proto";
 message A {
   option (A.limits) = {
     sizes: [
-      1.5,
+      1e20,
       inf
     ]
   };
@@ -88,6 +88,7 @@ extend A {
 }
 message Limits {
   repeated double sizes = 1;
+  optional double most = 2 [default = 1e20];
 }
 """
 
@@ -203,6 +204,13 @@ def test_imports_in_a_circle_are_refused() -> None:
 def test_a_wrong_schema_is_refused_with_the_reason(text: str, reason: str) -> None:
     with pytest.raises(InvalidSchema, match=reason):
         proto(text)
+
+
+def test_protoc_does_not_run_again_for_the_same_schema(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(protobuf_compiler, "_outputs", {})
+    first = parse(SchemaType.PROTOBUF, EDITION, {})
+    monkeypatch.delattr(protobuf_compiler, "_run_protoc")
+    assert parse(SchemaType.PROTOBUF, EDITION, {}).text == first.text
 
 
 def test_protoc_is_stopped_at_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
