@@ -259,7 +259,9 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             yield part
 
     def _refuse(self, error: RegistryError) -> None:
-        fields = {"error_code": int(error.code), "message": error.message}
+        # The message may quote half of a surrogate pair from a schema, which UTF-8 cannot have.
+        message = error.message.encode(errors="backslashreplace").decode()
+        fields = {"error_code": int(error.code), "message": message}
         self._send(error.status, msgspec.json.encode(fields))
 
     def _send(self, status: int, body: bytes) -> None:
@@ -270,8 +272,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         self.send_header("X-Content-Type-Options", "nosniff")
         if status == HTTPStatus.UNAUTHORIZED:
             self.send_header("WWW-Authenticate", 'Basic realm="kcluster"')
-        if self.close_connection:
-            self.send_header("Connection", "close")
+        self.send_header("Connection", "close" if self.close_connection else "keep-alive")
         self.end_headers()
         if self.command != "HEAD":
             self.wfile.write(body)

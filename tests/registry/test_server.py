@@ -64,6 +64,11 @@ def test_a_subject_may_be_sent_as_utf_8_without_percent_signs() -> None:
     assert talk(sent)[1] == (200, ["voilà-…"])
 
 
+def test_an_error_can_quote_what_is_no_unicode() -> None:
+    body = json.dumps({"schema": json.dumps("\ud800")}).encode()
+    assert talk(REGISTER + b"Content-Length: %d\r\n\r\n%s" % (len(body), body)) == [(422, 42201)]
+
+
 @pytest.mark.parametrize("origin", [b"https://example.com", b"null", b"http://localhost:8081"])
 def test_a_web_page_cannot_change_the_registry(origin: bytes) -> None:
     headers = b"Host: localhost:8081\r\nOrigin: %s\r\n" % origin
