@@ -212,10 +212,7 @@ def delete_version(
     _ensure_deletable(subjects, [found], permanent=permanent)
     if permanent:
         return _removed(subjects, [found]), found.version
-    entries = [entry_of(replace(found, deleted=True))]
-    if len(subjects.versions(subject)) == 1:
-        entries += _without_settings(subjects, subject)
-    return entries, found.version
+    return [entry_of(replace(found, deleted=True))], found.version
 
 
 def delete_subject(
@@ -232,7 +229,7 @@ def delete_subject(
     if permanent:
         return _removed(subjects, versions), [each.version for each in versions]
     entry = entry_of(r.DeletedSubject(subject, versions[-1].version))
-    return [entry, *_without_settings(subjects, subject)], [each.version for each in live]
+    return [entry], [each.version for each in live]
 
 
 def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent: bool) -> None:
@@ -251,9 +248,12 @@ def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent:
 
 
 def _removed(subjects: Subjects, versions: list[Version]) -> list[Entry]:
-    entries = _saved_id(subjects)
+    """The level and the mode of a subject are removed with its last stored version."""
+    entries, subject = _saved_id(subjects), versions[0].subject
     for each in versions:
-        entries += subjects.tombstones("SCHEMA", each.subject, each.version)
+        entries += subjects.tombstones("SCHEMA", subject, each.version)
+    if len(versions) == len(subjects.versions(subject, deleted=True)):
+        entries += _without_settings(subjects, subject)
     return entries
 
 

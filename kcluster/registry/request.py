@@ -78,14 +78,14 @@ class Request:
         return self.query.get(name, "").lower() == "true"
 
     def page(self, items: list[T]) -> list[T]:
-        """The part of a list that `offset` and `limit` select. A negative limit is none."""
+        """The part of a list that `offset` and `limit` select. A limit below 1 is none."""
         try:
             offset, limit = int(self.query.get("offset", 0)), int(self.query.get("limit", -1))
         except ValueError:
             message = "The parameters offset and limit must be whole numbers."
             raise RegistryError(HTTPStatus.BAD_REQUEST, message) from None
         rest = items[max(offset, 0) :]
-        return rest if limit < 0 else rest[:limit]
+        return rest if limit < 1 else rest[:limit]
 
     @property
     def prefix(self) -> str:

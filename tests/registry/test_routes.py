@@ -38,6 +38,7 @@ def ask() -> InMemory:
         ("GET /contexts", ["."]),
         ("GET /contexts/./subjects/:.:s/versions", [1, 2]),
         ("GET /subjects/s/versions?offset=1&limit=1", [2]),
+        ("GET /subjects/s/versions?limit=0", [1, 2]),
         ("GET /subjects/t/versions", 40401),
         ("GET /subjects/t/versions/latest", 40401),
         ("GET /subjects/s/versions/3", 40402),
@@ -204,14 +205,23 @@ def test_a_version_is_deleted_softly_and_then_for_good(ask: InMemory) -> None:
     assert ask("GET /schemas/ids/2") == 40403
 
 
-def test_a_subject_is_deleted_softly_with_its_level_and_then_for_good(ask: InMemory) -> None:
+def test_a_subject_is_deleted_softly_and_then_for_good_with_its_level(ask: InMemory) -> None:
     ask("PUT /config/s", {"compatibility": "FULL"})
     assert ask("DELETE /subjects/s?permanent=true") == 40405
     assert ask("DELETE /subjects/s") == [1, 2]
-    assert (ask("DELETE /subjects/s"), ask("GET /config/s")) == (40404, 40408)
+    assert ask("DELETE /subjects/s") == 40404
+    assert ask("GET /config/s") == {"compatibilityLevel": "FULL"}
     assert (ask("GET /subjects"), ask("GET /subjects?deletedOnly=true")) == ([], ["s"])
     assert ask("DELETE /subjects/s?permanent=true") == [1, 2]
-    assert ask("DELETE /subjects/s") == 40401
+    assert (ask("DELETE /subjects/s"), ask("GET /config/s")) == (40401, 40408)
+
+
+def test_a_level_stays_until_the_last_version_is_deleted_for_good(ask: InMemory) -> None:
+    ask("PUT /config/s", {"compatibility": "FULL"})
+    for version in ("1", "2", "1?permanent=true", "2?permanent=true"):
+        assert ask("GET /config/s") == {"compatibilityLevel": "FULL"}
+        ask(f"DELETE /subjects/s/versions/{version}")
+    assert ask("GET /config/s") == 40408
 
 
 def test_registering_after_deletes_lists_a_new_version_rp_18561(ask: InMemory) -> None:
