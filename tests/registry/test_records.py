@@ -27,6 +27,7 @@ def test_records_are_spelled_as_confluents_registry_spells_them() -> None:
     ask("PUT /config", {"compatibility": "FULL"})
     ask("PUT /mode/S", {"mode": "READWRITE"})
     ask("DELETE /subjects/S")
+    ask("DELETE /subjects/S?permanent=true")
     assert [b" -> ".join([key, value or b"null"]).decode() for key, value in ask.log] == [
         '{"keytype":"NOOP", "magic":0} -> {"highestId":1}',
         '{"keytype":"SCHEMA","subject":"S","version":1,"magic":1} -> {"subject":"S","version":1,'
@@ -34,6 +35,7 @@ def test_records_are_spelled_as_confluents_registry_spells_them() -> None:
         '{"keytype":"CONFIG","magic":0} -> {"compatibilityLevel":"FULL"}',
         '{"keytype":"MODE","subject":"S","magic":0} -> {"subject":"S","mode":"READWRITE"}',
         '{"keytype":"DELETE_SUBJECT","subject":"S","magic":0} -> {"subject":"S","version":1}',
+        '{"keytype":"SCHEMA","subject":"S","version":1,"magic":1} -> null',
         '{"keytype":"MODE","subject":"S","magic":0} -> null',
     ]
 
