@@ -75,7 +75,13 @@ def remember(arguments: Sequence[str]) -> None:
             _login += tuple(arguments[place : place + 1 + has_value])
         elif word.startswith("--registry"):
             words = arguments[place : place + 1 + ("=" not in word)]
-            _registry += tuple(re.sub("://.*@", "://", each, flags=re.DOTALL) for each in words)
+            _registry += tuple(map(without_password, words))
+
+
+def without_password(text: str) -> str:
+    """The text without the user and the password of each URL in it, as that of a schema registry
+    may have them."""
+    return re.sub(r"(?i)(https?://)\S*@", r"\1", text)
 
 
 def remember_saved() -> None:

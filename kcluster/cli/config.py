@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -11,6 +10,7 @@ import typer
 
 from kcluster.cli import defaults, output, registry
 from kcluster.cli.options import Format, OutputFormat
+from kcluster.command_hints import without_password
 
 app = typer.Typer(
     name="config",
@@ -68,10 +68,9 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
 
 
 def _without_password(found: Value) -> Value:
-    """The URL of a schema registry may have a sign-in."""
     if not isinstance(found.value, str):
         return found
-    return found._replace(value=re.sub("://.*@", "://...@", found.value))
+    return found._replace(value=without_password(found.value))
 
 
 @app.command()

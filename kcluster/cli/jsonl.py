@@ -15,7 +15,7 @@ import binascii
 import difflib
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
@@ -41,6 +41,9 @@ class Input(NamedTuple):
     key_decoded: bytes = b""
     """The JSON of the fields with these names, if the line has them."""
 
+
+Parse = Callable[[bytes, int], Input | None]
+"""(line, line number) -> record; None for an empty line, which is skipped."""
 
 NOT_GIVEN: Final = msgspec.Raw(b"")
 

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kcluster.command_hints import typed
+from kcluster.command_hints import typed, without_password
 from kcluster.errors import ApiError, KclusterError, UsageError
 from kcluster.model import printable
 
@@ -110,7 +110,7 @@ def error(problem: KclusterError) -> None:
         lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
     else:
         lines = [f"error: {problem}"]
-    sys.stderr.write("\n".join(typed(line) for line in lines if line) + "\n")
+    sys.stderr.write(without_password("\n".join(typed(line) for line in lines if line)) + "\n")
     sys.stderr.flush()
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import enum
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, nullcontext
 
 import typer
 
 from kcluster.cli import output, records
-from kcluster.cli.jsonl import Input, parsed
+from kcluster.cli.jsonl import Input, Parse, parsed
 from kcluster.cli.kafka import where
 from kcluster.cli.numbers import milliseconds
 from kcluster.cli.options import (
@@ -238,9 +238,6 @@ def _check_transaction(
 
 
 # --- from lines to records ------------------------------------------------------------------
-
-Parse = Callable[[bytes, int], Input | None]
-"""(line, line number) -> record; None for an empty line, which is skipped."""
 
 
 def _parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:

@@ -19,7 +19,7 @@ from kcluster.client import properties
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import EXIT_USAGE, UsageError
-from kcluster.registry.client import RegistryClient, split_url
+from kcluster.registry.client import RegistryClient, local_registry, split_url
 from kcluster.supervisor_client.passwords import given_password
 
 PREFIX: Final = "schema.registry."
@@ -38,9 +38,12 @@ def required(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
     raise UsageError("no schema registry is named", why, "--registry URL", EXIT_USAGE)
 
 
-def of_cluster(cluster: str, url: str, given: Mapping[str, Any]) -> RegistryClient:
+def of_cluster(cluster: str, url: str, given: Mapping[str, Any]) -> RegistryClient | None:
     """The registry of a local cluster. `given` has the values of the options --registry-..."""
-    security = login.target(cluster, None).security or local_login(cluster)[1]
+    security = login.target(cluster, None).security
+    if security is None and not given:
+        return local_registry(cluster)
+    security = security or local_login(cluster)[1]
     assert isinstance(security, ClientSecurity)
     return RegistryClient(url, _with_options(security, given))
 

@@ -165,9 +165,9 @@ def check(
     registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
 ) -> None:
-    """Check whether schemas are compatible with their subjects, and register nothing.
+    """Check whether schemas are compatible with their subjects.
 
-    The command names each incompatibility, and exits with 1 if there is one.
+    The command registers nothing. It names each incompatibility, and exits with 1 if there is one.
 
     \b
     kcluster schema check orders-value.avsc

@@ -20,8 +20,7 @@ from kcluster.registry.client import RegistryClient
 from kcluster.schemas.schema import InvalidValue, SchemaType
 
 if TYPE_CHECKING:
-    from kcluster.cli.jsonl import Input
-    from kcluster.cli.produce import Parse
+    from kcluster.cli.jsonl import Input, Parse
 
 
 class Decoder:

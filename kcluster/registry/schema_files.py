@@ -95,20 +95,19 @@ class SchemaFiles:
         """Read these files and directories. `subject` and `kind` take the place of what the names
         of the given files say."""
         self._client = client
-        self._kind = kind
         self._files: dict[Path, _File] = {}
-        """By their real paths. Each comes after the files to which it refers."""
-        self._places: dict[Path, _Place] = {}
+        """By their absolute paths. Each comes after the files to which it refers."""
+        places: dict[Path, _Place] = {}
         for path in paths:
             if path.is_dir():
-                place = _Place(path, is_recursive=True)
+                place = _Place(path, kind, is_recursive=True)
                 if not place.files:
                     why = f"the names of such files end with {', '.join(ENDINGS)}"
                     raise UsageError(f"{path} has no files with schemas", why, "", EXIT_USAGE)
                 for each in place.files:
                     self._load(each, place, ())
             else:
-                place = self._places.setdefault(path.parent, _Place(path.parent))
+                place = places.setdefault(path.parent, _Place(path.parent, kind))
                 self._load(path, place, ()).subject = subject or place.subject_of(path)
         owners: dict[str, _File] = {}
         for file in self._files.values():
@@ -182,7 +181,7 @@ class SchemaFiles:
 
     def _load(self, path: Path, place: _Place, chain: tuple[Path, ...]) -> _File:
         """Read a file and those to which it refers. `chain` has the files that have led to it."""
-        real = Path(os.path.realpath(path))
+        real = Path(os.path.abspath(path))  # noqa: PTH100 - a link to a file has its own subject
         if real in self._files:
             return self._files[real]
         if real in chain:
@@ -191,7 +190,7 @@ class SchemaFiles:
         if len(chain) > DEPTH_MAX:
             why = f"a chain of references can have {DEPTH_MAX} files"
             raise UsageError(f"{chain[0]} refers to too many files", why)
-        text, kind = _read(path), self._kind or ENDINGS.get(path.suffix.lower())
+        text, kind = _read(path), place.kind or ENDINGS.get(path.suffix.lower())
         if kind is None:
             why = f"its name does not end with {', '.join(ENDINGS)}"
             what = f"the type of the schema in {path} is not known"
@@ -236,6 +235,8 @@ class _Place:
     """A directory in which files look for each other."""
 
     root: Path
+    kind: SchemaType | None
+    """The type of all files; None if their endings say it."""
     is_recursive: bool = False
 
     @cached_property
@@ -251,11 +252,12 @@ class _Place:
         return found
 
     @cached_property
-    def _by_name(self) -> dict[str, Path]:
-        found: dict[str, Path] = {}
-        for path in self.files:
+    def _by_name(self) -> dict[tuple[SchemaType, str], Path]:
+        found: dict[tuple[SchemaType, str], Path] = {}
+        for path in filter(os.path.isfile, self.files):
             with contextlib.suppress(UsageError):  # the file may have nothing to do with ours
-                found.setdefault(_own_name(_read(path)) if path.is_file() else "", path)
+                kind = self.kind or ENDINGS[path.suffix.lower()]
+                found.setdefault((kind, _own_name(_read(path))), path)
         return found
 
     def subject_of(self, path: Path) -> str:
@@ -267,10 +269,8 @@ class _Place:
 
     def find(self, name: str, file: _File) -> Path | None:
         """The file that a reference of `file` means."""
-        if file.type is SchemaType.AVRO:
-            return self._by_name.get(name)
-        if name in self._by_name:
-            return self._by_name[name]
+        if (named := self._by_name.get((file.type, name))) or file.type is SchemaType.AVRO:
+            return named
         here, relative = file.path.parent, unquote(name).lstrip("/")
         paths = [here / relative, self.root / relative]
         if file.type is SchemaType.PROTOBUF:

@@ -54,6 +54,7 @@ class Record(ScrollPage):
         self._topic = topic
         self._step = step
         self._format = form
+        self._decode = decoding(host)
         self._rows: list[Line] = []
         self._width = 0
         self._show(seen)
@@ -61,7 +62,7 @@ class Record(ScrollPage):
     def _show(self, seen: Seen) -> None:
         self._seen, self._width, self._first = seen, 0, 0
         if seen.is_cut or seen.problem:
-            fetch_whole(self.host, self._topic, seen, self._take)
+            fetch_whole(self.host, self._topic, seen, self._decode, self._take)
 
     def _take(self, whole: Seen) -> None:
         if whole.offset == self._seen.offset and whole.partition == self._seen.partition:
@@ -155,7 +156,9 @@ def decoding(host: Host) -> Decode | None:
     return Decoding(host.view.registry)
 
 
-def fetch_whole(host: Host, topic: str, seen: Seen, then: Callable[[Seen], object]) -> None:
+def fetch_whole(
+    host: Host, topic: str, seen: Seen, decode: Decode | None, then: Callable[[Seen], object]
+) -> None:
     """Read a record again of which only a part was kept."""
     partition = _partition(host.view.snapshot, topic, seen.partition)
     if partition is None:
@@ -165,7 +168,7 @@ def fetch_whole(host: Host, topic: str, seen: Seen, then: Callable[[Seen], objec
 
     def read() -> Seen | None:
         with host.view.admin() as admin:
-            reading = read_ranges(topic, [wanted], is_whole=True, decode=decoding(host))
+            reading = read_ranges(topic, [wanted], is_whole=True, decode=decode)
             [part] = admin.do(reading, READ_MS)
         return part.rows[0] if part.rows else None
 
@@ -182,7 +185,7 @@ def fetch_whole(host: Host, topic: str, seen: Seen, then: Callable[[Seen], objec
 def copy(host: Host, topic: str, seen: Seen) -> None:
     """Put a record into the clipboard, as `kcluster consume -o jsonl` prints it."""
     if seen.is_cut:
-        fetch_whole(host, topic, seen, lambda whole: copy(host, topic, whole))
+        fetch_whole(host, topic, seen, decoding(host), lambda whole: copy(host, topic, whole))
         return
     tp = TopicPartition(topic, seen.partition)
     text = json_line(Consumed(tp, seen.record), seen.decoded).decode().rstrip("\n")

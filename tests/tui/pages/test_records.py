@@ -9,6 +9,7 @@ import pytest
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records import Record
+from tests.registry import served
 from tests.tui.examples import NOON_MS
 from tests.tui.pages.conftest import Screen
 from tests.tui.test_pictures import assert_golden
@@ -228,3 +229,18 @@ def test_a_wide_screen_shows_a_long_key_whole(screen: Screen) -> None:
     key = "5d2c1f0a-77aa-4c0e-9b1d-0123456789ab"
     screen.topic.write(0, Record(b"paid", key=key.encode(), timestamp=NOON_MS))
     assert key in screen.see((160, 20), *OPEN_MADE, ["paid"])
+
+
+def test_keys_and_values_with_a_schema_are_shown_as_json(screen: Screen) -> None:
+    with served.running() as registry:
+        registry.add("made-value", served.record("Order", item="string"))
+        screen.view.registry = registry.client
+        screen.topic.write(0, Record(b"\0\0\0\0\x09unknown", timestamp=NOON_MS))
+        large = b"\0\0\0\0\1\xf6\x2e" + b"x" * 3000 + b"tea"
+        screen.topic.write(0, Record(large, b"\0\0\0\0\1\x02k", timestamp=NOON_MS))
+        screen.see(
+            LARGE, *OPEN_MADE, ['{"item":"k"}', '{"item":"xx', "00 09 75", "has no schema 9"],
+            "enter", ["value: AVRO, id 1", '"item": "xx'], "y", "f", "f", "f",
+            ["00 00 00 00 01 f6"], "escape", "slash", *"tea", "enter", ['xtea"}'],
+        )  # fmt: skip
+    assert json.loads(screen.copied[0])["key_decoded"] == {"item": "k"}

@@ -1,0 +1,131 @@
+"""`kcluster schema`, the sign-in at a registry, and records with schemas on the command line."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from kcluster.cli import jsonl, main, produce
+from kcluster.cli.schema_records import Decoder, encoding_parser
+from kcluster.client_core.places import Consumed
+from kcluster.errors import UsageError
+from kcluster.model import TopicPartition
+from kcluster.wire.records import Record
+from tests.client.secure_broker import SecureBroker
+from tests.client.secure_broker import running as running_broker
+from tests.registry.served import Registry, record, running
+
+Run = Callable[[str], tuple[int, str, str]]
+
+TEA = b"\0\0\0\0\1\x06tea"
+
+
+@pytest.fixture
+def registry() -> Iterator[Registry]:
+    with running() as found:
+        found.add("orders-value", record("Order", item="string"))
+        found.add("orders-key", "string")
+        yield found
+
+
+@pytest.fixture
+def run(capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
+    return lambda line: (main.run(line.split()), *capsys.readouterr())
+
+
+def test_check_names_each_incompatibility_and_exits_with_1(registry: Registry, run: Run) -> None:
+    at, file = f"--registry {registry.url}", Path("orders-value.avsc")
+    file.write_text(json.dumps(record("Order", item="int", paid="boolean")))
+    code, printed, _ = run(f"schema check {file} {at}")
+    assert (code, len(printed.splitlines())) == (1, 3)
+    assert "item" in printed
+    assert "paid" in printed
+    assert run(f"schema register {file} {at}")[0] == 1
+    assert run(f"schema check {file} --subject other {at}")[0] == 0
+    file.write_text(json.dumps(record("Order")))
+    assert json.loads(run(f"schema check {file} {at} -o json")[1])["is_compatible"] is True
+    assert "registered as version 2 of orders-value" in run(f"schema register {file} {at}")[1]
+    listed = json.loads(run(f"schema ls {at} -o json")[1])["subjects"]
+    assert [each["version"] for each in listed] == [1, 2]
+    assert json.loads(run(f"schema show orders-value {at}")[1]) == record("Order")
+    assert "its versions are 1, 2" in run(f"schema show orders-value --version 3 {at}")[2]
+
+
+def test_a_hint_repeats_the_registry_without_its_password(registry: Registry, run: Run) -> None:
+    code, _, errors = run(f"schema show orders --registry {registry.url.replace('//', '//a:b@')}")
+    assert (code, registry.requests[-1]) == (4, "a:b")
+    assert "similar names: orders-key, orders-value" in errors
+    assert errors.endswith(f"schema ls --registry {registry.url}\n")
+    assert (
+        "secret" not in run(f"schema ls --registy {registry.url.replace('//', '//a:secret@')}")[2]
+    )
+
+
+def test_a_registry_gets_only_a_password_that_is_meant_for_it(registry: Registry, run: Run) -> None:
+    def sent(options: str, *lines: str) -> str:
+        Path("c").write_text("\n".join([*kafka, *lines]))
+        assert run(f"schema ls {options}")[::2] == (0, "")
+        return registry.requests[-1]
+
+    kafka = [
+        "security.protocol=SASL_PLAINTEXT",
+        "sasl.mechanism=PLAIN",
+        "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required"
+        ' username="kafka" password="k";',
+    ]
+    Path("p").write_text("secret\n")
+    at, own = f"--registry {registry.url}", f"schema.registry.url={registry.url}"
+    info = "basic.auth.user.info=bo:x:y"
+    assert sent(f"{at} --user al --password-file p") == ""
+    assert sent(f"{at} --registry-user al --registry-password-file p") == "al:secret"
+    assert sent("--client-config c", own) == ""
+    assert sent("--client-config c", own, info) == "bo:x:y"
+    assert sent("--client-config c", own, "basic.auth.credentials.source=SASL_INHERIT") == "kafka:k"
+    assert sent(f"--client-config c {at}", f"{own}/other", info) == ""
+
+
+def test_a_saved_name_has_the_registry_but_no_secret(registry: Registry, run: Run) -> None:
+    Path("p").write_text("secret\n")
+    with running_broker(SecureBroker(None, (), {})) as broker:
+        save = f"top -b {broker.address} --save prod --registry"
+        assert "is not saved" in run(f"{save} {registry.url.replace('//', '//al:secret@')}")[2]
+        assert "secret" not in Path("home/.saved/prod.json").read_text()
+        run(f"{save} {registry.url} --registry-user al --registry-password-file p")
+    assert "orders-value" in run("schema ls -c prod")[1]
+    assert registry.requests[-1] == "al:secret"
+    run(f"schema ls -c prod --registry {registry.url}")
+    assert registry.requests[-1] == ""
+
+
+def test_json_lines_add_what_is_decoded_and_can_be_written_back(
+    registry: Registry, capsys: pytest.CaptureFixture[str]
+) -> None:
+    decoder, tp = Decoder(registry.client), TopicPartition("orders", 0)
+    line = decoder.json_line(Consumed(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
+    assert (json.loads(line)["decoded"], json.loads(line)["key_decoded"]) == ({"item": "tea"}, "k")
+    assert jsonl.parsed(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
+    assert decoder.text(Consumed(tp, Record(TEA))) == b'{"item":"tea"}\n'
+    for stored in (b"plain", b"\0\0\0\0\x09", b"\0\0\0\0\x0a", TEA + b"more"):
+        assert decoder.text(Consumed(tp, Record(stored))) == stored + b"\n"
+    assert len(capsys.readouterr().err.splitlines()) == 1
+
+
+def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Registry) -> None:
+    schemas = {"key": ("orders-key", None), "value": ("orders-value", None)}
+    lines = produce._parser(produce.InputFormat.JSONL, None)
+    parse = encoding_parser(registry.client, "orders", schemas, lines, None)
+    for line, value in [
+        (b'{"key": "7", "value": {"item": "tea"}}', TEA),
+        (b'{"key": "7", "value": "old", "decoded": {"item": "tea"}}', TEA),
+        (b'{"key": "7", "value": null}', None),
+    ]:
+        assert parse(line, 1)[1:3] == (value, b"\0\0\0\0\2\x027")  # type: ignore[index]
+    with pytest.raises(UsageError, match=r"(?s)value of line 3 does not fit orders-value.*item"):
+        parse(b'{"value": {"item": 5}}', 3)
+    with pytest.raises(UsageError, match="value of line 4 is not JSON"):
+        parse(b'{"value": "{"}', 4)

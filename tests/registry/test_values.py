@@ -1,0 +1,99 @@
+"""Keys and values that name their schemas."""
+
+from __future__ import annotations
+
+import hashlib
+import itertools
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from kcluster.registry import values
+from kcluster.registry.client import Entry, RegistryClient, Unreachable
+from kcluster.registry.values import Undecodable, Values
+from kcluster.schemas.schema import SchemaType
+from tests.registry.served import Registry, record, running
+
+PROTO = 'syntax = "proto3"; message A { string a = 1; } message B { string b = 1; }'
+
+
+@pytest.fixture
+def registry() -> Iterator[Registry]:
+    with running() as found:
+        found.add("orders-value", record("Order", item="string"))
+        found.requests.clear()
+        yield found
+
+
+def test_a_schema_is_fetched_once_and_a_changed_value_keeps_its_id(registry: Registry) -> None:
+    decoder = Values(registry.client)
+    for _ in range(3):
+        decoded = decoder.decode(b"\0\0\0\0\1\x06tea")
+        assert decoded is not None
+        assert decoded.value == {"item": "tea"}
+        assert decoded.with_value({"item": "x"}) == b"\0\0\0\0\1\x02x"
+    for other in (None, b"", b"\0\0\0\1", b"plain text", (7).to_bytes(8), b"\0\xff\0\0\0"):
+        assert decoder.decode(other) is None
+    with pytest.raises(Undecodable, match="does not fit schema 1"):
+        decoder.decode(b"\0\0\0\0\1\x06te")
+    assert len(registry.requests) == 1
+
+
+def test_a_header_has_the_guid_and_the_message_type(registry: Registry) -> None:
+    text = registry.client.register("p", Entry(PROTO, SchemaType.PROTOBUF)).schema
+    guid = uuid.UUID(bytes=hashlib.md5(text.encode()).digest())
+    decoder = Values(registry.client)
+    for path, field in [(b"\0", "a"), (b"\2\0", "a"), (b"\2\2", "b")]:
+        headers = [(values.KEY_HEADER, b"\1" + guid.bytes + path)]
+        assert decoder.decode(b"\n\1x", headers) is None
+        decoded = decoder.decode(b"\n\1x", headers, is_key=True)
+        assert decoded is not None
+        assert (decoded.value, decoded.with_value({field: "yz"})) == ({field: "x"}, b"\n\2yz")
+
+
+def test_an_unknown_id_is_asked_for_again_only_after_a_while(registry: Registry) -> None:
+    now = [0.0]
+    decoder = Values(registry.client, clock=lambda: now[0])
+    for _ in range(3):
+        with pytest.raises(Undecodable, match="has no schema 2"):
+            decoder.decode(b"\0\0\0\0\2\x02")
+    assert len(registry.requests) == 1
+    registry.add("later", "int")
+    now[0] += values.UNKNOWN_S
+    assert decoder.decode(b"\0\0\0\0\2\x02") is not None
+
+
+def test_random_keys_cause_few_requests_and_keep_no_value_from_being_decoded(
+    registry: Registry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(values, "CACHE_BYTES_MAX", 5000)
+    decoder = Values(registry.client, clock=lambda: len(registry.requests) / 10)
+    for id in range(2, 2000):
+        with pytest.raises(Undecodable):
+            decoder.decode(id.to_bytes(5), is_key=True)
+    assert len(registry.requests) < 25
+    assert len(decoder._known) < 13
+    assert decoder.decode(b"\0\0\0\0\1\x06tea") is not None
+
+
+def test_a_registry_that_does_not_answer_is_left_alone_for_a_while(
+    registry: Registry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now, asked = [0.0], itertools.count()
+
+    def time_out(*_: object) -> None:
+        next(asked)
+        now[0] += values.WAIT_S
+        raise Unreachable("it is down")
+
+    decoder = Values(registry.client, clock=lambda: now[0])
+    with monkeypatch.context() as patch:
+        patch.setattr(RegistryClient, "by_id", time_out)
+        for id in range(1, 30):
+            now[0] += 1
+            with pytest.raises(Undecodable, match="it is down"):
+                decoder.decode(id.to_bytes(5), is_key=id % 2 == 0)
+    assert next(asked) == 1
+    now[0] += 20
+    assert decoder.decode(b"\0\0\0\0\1\x06tea") is not None
