@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import typer
 
@@ -22,8 +22,6 @@ from kcluster.errors import EXIT_USAGE, UsageError
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
     from kcluster.registry.client import RegistryClient
-
-REGISTRY_URL: Final = "schema.registry.url"
 
 _given: dict[str, Any] = {}
 """The values of the options below that this command line has."""
@@ -93,8 +91,8 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     return _target(cluster, bootstrap, _values(cluster))
 
 
-def is_local(cluster: str, bootstrap: str | None) -> bool:
-    """Whether the command is for `cluster` of this machine."""
+def _is_local(bootstrap: str | None) -> bool:
+    """Whether the command is for a cluster of this machine."""
     return bootstrap is None and ("client_config" not in _given or command_hints.is_local())
 
 
@@ -103,20 +101,34 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
     name, the properties file or the local cluster. Without one, nothing is imported for it."""
     given, file = _registry_values(cluster, url), _values(cluster).get("client_config", "")
     settings = _settings(file) if file else {}
-    if "registry" in given or settings.get(REGISTRY_URL, "").strip():
+    own = settings.get("schema.registry.url", "").strip()
+    if "registry" in given or own:
         from kcluster.cli.registry_login import named
 
-        return named(given, settings, file)
+        return named(given, own, settings, file)
     from kcluster.supervisor_client.find import running_cluster
 
-    if is_local(cluster, bootstrap) and (url := running_cluster(cluster).registry_url):
+    if _is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
         from kcluster.cli.registry_login import of_cluster
 
-        return of_cluster(cluster, url, given)
+        return of_cluster(cluster, url, target(cluster, None).security, given)
     if given:
         what = f"--{next(iter(given)).replace('_', '-')} needs --registry"
         raise UsageError(what, "no schema registry is known", "--registry URL", EXIT_USAGE)
     return None
+
+
+def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
+    """As `registry`, but raises UsageError when there is no registry."""
+    client = registry(cluster, bootstrap, url)
+    if client is not None:
+        return client
+    if _is_local(bootstrap):
+        why = "it was started without --schema-registry; for another registry, use --registry URL"
+        hint = "kcluster down && kcluster up --schema-registry"
+        raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
+    why = "brokers do not know the address of a registry"
+    raise UsageError("no schema registry is named", why, "--registry URL", EXIT_USAGE)
 
 
 def external(

@@ -10,7 +10,7 @@ from contextlib import closing, nullcontext
 
 import typer
 
-from kcluster.cli import output, records
+from kcluster.cli import login, output, records
 from kcluster.cli.jsonl import Input, Parse, parsed
 from kcluster.cli.kafka import where
 from kcluster.cli.numbers import milliseconds
@@ -167,10 +167,9 @@ def produce(
     parse = _parser(input_format, delimiter)
     schemas = {"key": (key_schema, key_message), "value": (schema, message)}
     if any(each != (None, None) for each in schemas.values()):
-        from kcluster.cli.registry_login import required
         from kcluster.cli.schema_records import encoding_parser
 
-        with required(cluster, bootstrap, registry) as client:
+        with login.required_registry(cluster, bootstrap, registry) as client:
             parse, key_bytes = encoding_parser(client, topic, schemas, parse, key_bytes), None
     with (
         records.reach(cluster, bootstrap) as transport,

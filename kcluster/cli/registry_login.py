@@ -14,7 +14,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from kcluster.cli import login
 from kcluster.client import properties
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
@@ -25,22 +24,11 @@ from kcluster.supervisor_client.passwords import given_password
 PREFIX: Final = "schema.registry."
 
 
-def required(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
-    """As `login.registry`, but raises UsageError when there is no registry."""
-    client = login.registry(cluster, bootstrap, url)
-    if client is not None:
-        return client
-    if login.is_local(cluster, bootstrap):
-        why = "it was started without --schema-registry; for another registry, use --registry URL"
-        hint = "kcluster down && kcluster up --schema-registry"
-        raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
-    why = "brokers do not know the address of a registry"
-    raise UsageError("no schema registry is named", why, "--registry URL", EXIT_USAGE)
-
-
-def of_cluster(cluster: str, url: str, given: Mapping[str, Any]) -> RegistryClient | None:
-    """The registry of a local cluster. `given` has the values of the options --registry-..."""
-    security = login.target(cluster, None).security
+def of_cluster(
+    cluster: str, url: str, security: ClientSecurity | str | None, given: Mapping[str, Any]
+) -> RegistryClient | None:
+    """The registry of a local cluster. `security` is what the options say for its brokers, and
+    `given` has the values of the options --registry-..."""
     if security is None and not given:
         return local_registry(cluster)
     security = security or local_login(cluster)[1]
@@ -48,9 +36,11 @@ def of_cluster(cluster: str, url: str, given: Mapping[str, Any]) -> RegistryClie
     return RegistryClient(url, _with_options(security, given))
 
 
-def named(given: Mapping[str, Any], settings: Mapping[str, str], file: str) -> RegistryClient:
-    """The registry that `given` names, or else the `settings` of the properties file."""
-    own = settings.get(login.REGISTRY_URL, "").strip()
+def named(
+    given: Mapping[str, Any], own: str, settings: Mapping[str, str], file: str
+) -> RegistryClient:
+    """The registry that `given` names, or else the one at `own`, which is the URL in the
+    `settings` of the properties file."""
     url = given.get("registry") or own
     is_for_it = not own or split_url(own)[0] == split_url(url)[0]
     security = _from_file(settings, file) if is_for_it else ClientSecurity()

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from kcluster.cli import output, registry_login
+from kcluster.cli import login, output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -61,7 +61,7 @@ def ls(
     kcluster schema ls
     kcluster schema ls --registry https://registry.example.com -o json
     """
-    with registry_login.required(cluster, bootstrap, registry) as client:
+    with login.required_registry(cluster, bootstrap, registry) as client:
         entries = client.latest()
     if output_format is Format.JSON:
         output.json({"schema": 1, "subjects": [_fields(each) for each in entries]})
@@ -101,7 +101,7 @@ def show(
         why = "it needs either a subject, which may have a --version, or an --id"
         raise UsageError("the schema is not clear", why, "kcluster schema ls", EXIT_USAGE)
     more: dict[str, Any] = {}
-    with registry_login.required(cluster, bootstrap, registry) as client:
+    with login.required_registry(cluster, bootstrap, registry) as client:
         if subject:
             entry = find_version(client, subject, version)
             more = {"versions": client.versions(subject), "compatibility": client.level(subject)}
@@ -144,7 +144,7 @@ def register(
     kcluster schema register order.proto --subject orders-value
     """
     rows = []
-    with registry_login.required(cluster, bootstrap, registry) as client:
+    with login.required_registry(cluster, bootstrap, registry) as client:
         for each in _files(client, files, subject, kind).register():
             rows.append({**each._asdict(), "path": printable(str(each.path))})
             if output_format is not Format.JSON:
@@ -173,7 +173,7 @@ def check(
     kcluster schema check orders-value.avsc
     kcluster schema check schemas/ --registry https://registry.example.com
     """
-    with registry_login.required(cluster, bootstrap, registry) as client:
+    with login.required_registry(cluster, bootstrap, registry) as client:
         results = list(_files(client, files, subject, kind).check())
     is_compatible = not any(each.incompatibilities for each in results)
     if output_format is Format.JSON:
