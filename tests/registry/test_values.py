@@ -97,3 +97,11 @@ def test_a_registry_that_does_not_answer_is_left_alone_for_a_while(
     assert next(asked) == 1
     now[0] += 20
     assert decoder.decode(b"\0\0\0\0\1\x06tea") is not None
+
+
+def test_a_json_value_is_shown_with_all_its_digits(registry: Registry) -> None:
+    registry.client.register("j", Entry("{}", SchemaType.JSON))
+    data = b'{"price":0.12345678901234567890123}'
+    decoded = Values(registry.client).decode(b"\0\0\0\0\2" + data)
+    assert decoded is not None
+    assert decoded.json() == data
