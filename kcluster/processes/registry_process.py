@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 ENTRY: Final = "kcluster.processes.registry"
 
 LIBRARIES: Final = {
-    "avro": "avro",
     "jsonschema": "jsonschema",
     "protobuf": "google.protobuf",
     "grpcio-tools": "grpc_tools",

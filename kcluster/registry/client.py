@@ -195,7 +195,7 @@ class RegistryClient:
                 if key not in known:
                     known[key] = read(self.version(*key, deleted=True), (*chain, key))
                 references[each.name] = known[key]
-            return parse(entry.type, entry.schema, references)
+            return parse(entry.type, entry.schema, references, is_stored=True)
 
         return read(entry, ()), size
 

@@ -47,6 +47,8 @@ class ParsedSchemas:
     def new(self, candidate: Version) -> Schema:
         """The schema of a version that is not stored. Raises as `of` does."""
         schema, _ = self._with_references(candidate)
+        if schema.flaw:
+            raise InvalidSchema(schema.flaw)
         return schema
 
     def has_text(self, version: Version, text: str, *, normalize: bool) -> bool:
@@ -72,7 +74,7 @@ class ParsedSchemas:
                 known = ", ".join(SchemaType)
                 raise InvalidSchema(f"the schema type '{version.type}' is none of {known}")
             direct = {each.name: parsed[_place(each)] for each in version.references or ()}
-            return parse(SchemaType(version.type), version.schema, direct)
+            return parse(SchemaType(version.type), version.schema, direct, is_stored=True)
 
         total = 0
         for each in self._referenced(root):

@@ -197,6 +197,8 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
         takes_new = self.headers.get("Confluent-Accept-Unknown-Properties", "").lower() == "true"
+        # confluent-kafka-python sends that header only with a body, and its own version always.
+        takes_new |= "Confluent-Client-Version" in self.headers
         request = Request.of(self.path, body, takes_new_fields=takes_new)
         route = route_of("GET" if self.command == "HEAD" else self.command, request)
         is_write = route.needs is Needs.WRITE

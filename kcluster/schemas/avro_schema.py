@@ -38,7 +38,10 @@ class AvroSchema(Schema):
             raise InvalidSchema(
                 f"neither the schema nor its references define the type {listed(undefined)}"
             )
-        parser.check_names_and_defaults()
+        try:
+            parser.check_names_and_defaults()
+        except InvalidSchema as error:
+            self.flaw = str(error)
         self._root: Type = parser.root
         self._types: dict[str, Type] = known | parser.named
         self.text = _Printer(self._referenced, is_sorted=False).text(self._root)

@@ -51,6 +51,10 @@ class Schema(abc.ABC):
         """`references` has the schemas to which this one refers directly, by the name of the
         reference. Raises InvalidSchema."""
 
+    flaw: str = ""
+    """Why a registry refuses this schema as a new one, although its data can be read. Other
+    registries have stored such schemas."""
+
     @classmethod
     @abc.abstractmethod
     def names_in(cls, text: str) -> list[str]:
@@ -81,7 +85,7 @@ class Schema(abc.ABC):
 
 
 _CLASSES: Final = {
-    SchemaType.AVRO: ("avro_schema", "AvroSchema", "avro"),
+    SchemaType.AVRO: ("avro_schema", "AvroSchema", ""),
     SchemaType.JSON: ("json_schema", "JsonSchema", "jsonschema"),
     SchemaType.PROTOBUF: (
         "protobuf_schema",
@@ -112,9 +116,14 @@ def imported(kind: SchemaType, module: str) -> ModuleType:
         ) from None
 
 
-def parse(kind: SchemaType, text: str, references: Mapping[str, Schema]) -> Schema:
-    """Raises InvalidSchema, or UsageError as `class_of` does."""
+def parse(
+    kind: SchemaType, text: str, references: Mapping[str, Schema], *, is_stored: bool = False
+) -> Schema:
+    """Raises InvalidSchema, or UsageError as `class_of` does. A stored schema may have a flaw."""
     size = len(text.encode(errors="replace"))
     if size > TEXT_BYTES_MAX:
         raise InvalidSchema(f"the schema has {size:,} bytes; the limit is {TEXT_BYTES_MAX:,}")
-    return class_of(kind)(text, references)
+    schema = class_of(kind)(text, references)
+    if schema.flaw and not is_stored:
+        raise InvalidSchema(schema.flaw)
+    return schema

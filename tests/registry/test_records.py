@@ -158,9 +158,9 @@ def test_references_are_bounded(graph: dict[str, list[str]], reason: str) -> Non
 def parses(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     texts: list[str] = []
 
-    def counted(kind: Any, text: str, references: Any) -> Schema:
+    def counted(kind: Any, text: str, references: Any, **more: Any) -> Schema:
         texts.append(text)
-        return parse(kind, text, references)
+        return parse(kind, text, references, **more)
 
     monkeypatch.setattr(parsed, "parse", counted)
     return texts

@@ -125,6 +125,13 @@ def test_an_invalid_schema_is_refused_with_the_reason(tree: object, reason: str)
         schema(tree)
 
 
+def test_a_stored_schema_with_an_invalid_default_can_be_read_and_corrected() -> None:
+    text = json.dumps(record(field("string", default=None)))
+    stored = parse(SchemaType.AVRO, text, {}, is_stored=True)
+    assert stored.decode(b"\2x") == {"a": "x"}
+    assert schema(record(field(["null", "string"], default=None))).cannot_read(stored) == []
+
+
 def test_deep_and_exponential_schemas_are_refused() -> None:
     with pytest.raises(InvalidSchema, match="100 levels"):
         parse(SchemaType.AVRO, '{"type":"array","items":' * 10_000 + '"int"' + "}" * 10_000, {})
