@@ -200,7 +200,7 @@ def up(
         "has_acls": acls,
         "has_registry": schema_registry,
     }
-    starting = _Up(request, topics, schemas, has_screen=has_screen, metrics_port=metrics)
+    starting = _Up(request, topics, has_screen=has_screen, metrics_port=metrics, schemas=schemas)
     code = starting.run(ahead.take())
     if has_screen and not code and not starting.is_stopped:
         show(cluster, registry=login.registry(cluster, None, None))
@@ -214,10 +214,10 @@ class _Up:
         self,
         request: dict[str, Any],
         topics: list[tuple[str, int, int]],
-        schemas: Path | None,
         *,
         has_screen: bool,
         metrics_port: int | None,
+        schemas: Path | None,
     ) -> None:
         self._request = request
         self._metrics_port = metrics_port

@@ -106,7 +106,6 @@ class Supervisor:
             self._compaction_ended,
             at_once=max(1, platform.processors() // 2),
         )
-        self.registry = RegistryProcess(self, spawner) if workdir.cluster.registry_port else None
         self._restarts: dict[int, asyncio.TimerHandle] = {}
         self._power_losses: dict[int, asyncio.Task[None]] = {}
         self._resumes: dict[int, asyncio.TimerHandle] = {}
@@ -128,6 +127,9 @@ class Supervisor:
             SUPERVISOR, self.incarnation, workdir.endpoint(SUPERVISOR, self.incarnation), loop
         )
         self.bus.start(self._received)
+        self.registry: RegistryProcess | None = None
+        if workdir.cluster.registry_port:
+            self.registry = RegistryProcess(self, spawner)
 
     # --- the whole cluster ----------------------------------------------------------------
 

@@ -19,7 +19,7 @@ import ssl
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from kcluster.client.access import Access, secured
 from kcluster.client.admin import Admin
@@ -32,7 +32,7 @@ from kcluster.config.principal_rules import parse_rules, user_of
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
 from kcluster.core.signin.tokens import user_in
-from kcluster.errors import KclusterError
+from kcluster.errors import KclusterError, UsageError
 from kcluster.model import COORDINATOR
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.topic import TOPIC
@@ -42,12 +42,15 @@ from kcluster.supervisor_client.listeners import local_host
 from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
 from kcluster.wire.certificate_names import subject_of
+from kcluster.wire.control import ProcessInfo
 from kcluster.wire.messages.describe_acls import DescribeAclsRequest
 from kcluster.wire.security import ANONYMOUS
 from kcluster.world.handshakes import Certificates
 
 BROKER_S: Final = 3
 """How long the registry waits for each answer of a broker."""
+
+T = TypeVar("T")
 
 _TOKEN: Final = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 """RFC 6750, section 2.1."""
@@ -84,20 +87,12 @@ class Gate:
         if scheme == "bearer" and hmac.compare_digest(value.encode(), self._owner):
             return
         security = self._cluster.security
-        try:
-            if security.mechanisms:
-                user = self._signed_in(scheme, value)
-            else:
-                user = self._certified(connection)
-            if security.has_acls:
-                operation = Operation.WRITE if is_write else Operation.READ
-                self._check_right(Client(user, connection.getpeername()[0]), operation)
-        except RegistryError:
-            raise
-        except KclusterError as error:
-            raise RegistryError(
-                Code.STORE_FAILED, f"The brokers cannot be asked: {error}"
-            ) from None
+        user = (
+            self._signed_in(scheme, value) if security.mechanisms else self._certified(connection)
+        )
+        if security.has_acls:
+            operation = Operation.WRITE if is_write else Operation.READ
+            self._check_right(Client(user, connection.getpeername()[0]), operation)
 
     # --- who calls ------------------------------------------------------------------------
 
@@ -138,22 +133,35 @@ class Gate:
         raise _unknown(f"This registry wants {' or '.join(ways)}.")
 
     def _refusal(self, credentials: Credentials) -> str | None:
-        """Why the first broker that answers refuses these credentials. None if it accepts them."""
-        host, why = local_host(self._cluster.hosts[0]), "no broker runs"
-        for info in self._control.describe().processes:
-            if info.state.id == COORDINATOR or info.state.state != "running":
-                continue
+        """Why a broker refuses these credentials. None if it accepts them."""
+        host = local_host(self._cluster.hosts[0])
+
+        def sign_in_at(broker: ProcessInfo) -> str | None:
             sign_in = SignIn(credentials, secrets.token_urlsafe(24), "kcluster-registry")
+            opened = socket.create_connection((host, broker.port), BROKER_S)
+            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
-                opened = socket.create_connection((host, info.port), BROKER_S)
-                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 secured(opened, host, self._to_brokers, sign_in).close()
-                return None
             except Refused as error:
                 return str(error)
-            except (OSError, KclusterError) as error:
-                why = f"broker {info.state.id}: {error}"
-        raise RegistryError(Code.STORE_FAILED, f"The sign-in cannot be checked: {why}")
+            return None
+
+        return self._first_answer(sign_in_at)
+
+    def _first_answer(self, ask: Callable[[ProcessInfo], T]) -> T:
+        """Ask one running broker after the other. Raises RegistryError when none answers."""
+        why = "no broker runs"
+        try:
+            processes = self._control.describe().processes
+        except UsageError as error:
+            processes, why = [], str(error)
+        for info in processes:
+            if info.state.id != COORDINATOR and info.state.state == "running":
+                try:
+                    return ask(info)
+                except (OSError, KclusterError) as error:
+                    why = f"broker {info.state.id}: {error}"
+        raise RegistryError(Code.STORE_FAILED, f"The caller's rights cannot be checked: {why}")
 
     # --- what the caller may do -----------------------------------------------------------
 
@@ -164,13 +172,14 @@ class Gate:
         )
         if authorizer.is_super_user(client.user):
             return
-        if not authorizer.allows(self._acls(), client, operation, Resource.TOPIC, TOPIC):
+        acls = self._first_answer(self._acls_of)
+        if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             raise RegistryError(
                 Code.NOT_PERMITTED,
                 f"User {client.user} needs the right {operation.name} on the topic {TOPIC}.",
             )
 
-    def _acls(self) -> Acls:
+    def _acls_of(self, broker: ProcessInfo) -> Acls:
         """The ACLs that apply to the topic, whether it exists or not."""
         request = DescribeAclsRequest(
             resource_type_filter=Resource.TOPIC,
@@ -184,7 +193,7 @@ class Gate:
         with self._admin_lock:
             if self._admin is None:
                 self._admin = Admin(cluster=self._cluster.name, timeout_ms=BROKER_S * 1000)
-            response = self._admin.ask(request)
+            response = self._admin.ask(request, broker.state.id)
         refuse(response.error_code, response.error_message)
         acls = Acls()
         for resource in response.resources:

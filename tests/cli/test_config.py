@@ -38,9 +38,10 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Requests:
             *,
             has_screen: bool,
             metrics_port: int | None,
+            schemas: Path | None,
         ) -> None:
             assert not has_screen and metrics_port is None
-            requests.append(request | {"topics": topics})
+            requests.append(request | {"topics": topics, "schemas": schemas})
 
         def run(self, launch: object) -> int:
             return 0
@@ -73,6 +74,19 @@ def test_command_line_environment_project_file_and_user_file_override_in_this_or
     monkeypatch.setenv("KCLUSTER_UP_BROKERS", "4")
     assert brokers() == 4
     assert brokers("-n", "5") == 5
+
+
+def test_the_command_line_decides_between_schemas_and_no_registry(
+    project: Path, asked: Requests
+) -> None:
+    (project / "kcluster.toml").write_text("[up]\nschemas = '.'")
+    assert main.run(["up"]) == main.run(["up", "--no-schema-registry"]) == 0
+    (project / "kcluster.toml").write_text("[up]\nschema-registry = false")
+    assert main.run(["up", "--schemas", "."]) == 0
+    found = [(each["has_registry"], each["schemas"]) for each in asked]
+    assert found == [(True, project.resolve()), (False, None), (True, project.resolve())]
+    assert main.run(["up", "--schemas", ".", "--no-schema-registry"]) == 2
+    assert main.run(["up", "--schemas", "missing"]) == 2
 
 
 def test_every_kind_of_option_can_be_set(project: Path, asked: Requests) -> None:

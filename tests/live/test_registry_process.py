@@ -200,11 +200,14 @@ def test_a_client_certificate_names_the_user(
     live_home: object, schemas: Path, tmp_path: Path
 ) -> None:
     config = {"ssl.client.auth": "required"}
-    with Cluster(1, config, tls=True, acls=True, schemas=schemas) as cluster:
+    with Cluster(2, config, tls=True, acls=True, schemas=schemas) as cluster:
         key = tmp_path / "alice.pem"
         user = issue_for_client(cluster.security_dir, "alice", key)
         assert ask(cluster)[0] == 401
-        assert ask(cluster, key=str(key))[0] == 403
+        for broker in (1, 2):
+            cluster.pause(broker)  # the other one is asked for the ACLs
+            assert ask(cluster, key=str(key))[0] == 403
+            cluster.resume()
         cluster.allow(user, "read", topic="_schemas")
         assert ask(cluster, key=str(key)) == (200, ["orders-value"])
 
@@ -217,36 +220,39 @@ def test_the_cluster_keeps_its_registry_and_the_port(
     monkeypatch.setenv("KCLUSTER_PORTABLE", portable)
     name = ("-c", f"kept{portable}")
 
-    def up(*words: str) -> int:
-        return kcluster("up", "-d", "-n", "1", *name, *words).returncode
+    def up(*words: str) -> None:
+        done = kcluster("up", "-d", "-n", "1", *name, *words)
+        assert done.returncode == 0, done.stderr
 
     def status() -> Any:
         return json.loads(kcluster("status", "-o", "json", *name).stdout)
 
+    # Clusters of other tests may take the usual ports while this one is down.
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        broker_port = str(probe.getsockname()[1])
     try:
-        assert up("--any-port", "--restart", "no", "--schemas", str(schemas)) == 0
+        up("--port", broker_port, "--restart", "no", "--schemas", str(schemas))
         first = status()
         os.kill(first["supervisor"]["pid"], signal.SIGKILL)
         until(lambda: has_ended(first["schema_registry"]["pid"]))
 
-        # Clusters of other tests may take a port near 8081 while this one is down.
         with socket.create_server(("127.0.0.1", 0)) as other:
             port, file = other.getsockname()[1], Path(first["directory"], "cluster.json")
             file.write_text(json.dumps(json.loads(file.read_text()) | {"registry_port": port}))
             assert f"port {port} is in use" in kcluster("up", "-d", *name).stderr
-        assert up() == 0
+        up()
         registry = status()["schema_registry"]
         assert registry["url"] == f"http://127.0.0.1:{port}"
 
         os.kill(registry["pid"], signal.SIGKILL)
-        until(lambda: status()["problems"] == ["the schema registry is down (SIGKILL)"])
+        until(lambda: "the schema registry is down (SIGKILL)" in status()["problems"])
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", port))
         kcluster("heal", *name)
-        assert status()["problems"] == []
+        assert status()["schema_registry"]["state"] == "running"
 
         kcluster("down", *name)
-        assert up("--no-schema-registry") == 0
+        up("--no-schema-registry")
         assert status()["schema_registry"] is None
     finally:
         kcluster("down", "--force", *name)

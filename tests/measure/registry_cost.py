@@ -17,7 +17,7 @@ from pathlib import Path
 import psutil
 
 from kcluster.registry.client import RegistryClient
-from kcluster.supervisor_client.find import running_cluster
+from kcluster.supervisor_client.find import ClusterFile, running_cluster
 
 SCHEMAS = {
     "AVRO": json.dumps({"type": "record", "name": "A", "fields": [{"name": "a", "type": "int"}]}),
@@ -26,10 +26,13 @@ SCHEMAS = {
 }
 
 
-def pss_mib(supervisor: int) -> float:
-    parent = psutil.Process(supervisor)
-    processes = parent, *parent.children(recursive=True)
-    return float(sum(each.memory_full_info().pss for each in processes)) / (1 << 20)
+def processes(cluster: ClusterFile) -> list[psutil.Process]:
+    supervisor = psutil.Process(cluster.supervisor_pid)
+    return [supervisor, *supervisor.children(recursive=True)]
+
+
+def pss_mib(measured: list[psutil.Process]) -> float:
+    return float(sum(each.memory_full_info().pss for each in measured)) / (1 << 20)
 
 
 def measure(checkout: Path, *options: str) -> dict[str, float]:
@@ -45,13 +48,17 @@ def measure(checkout: Path, *options: str) -> dict[str, float]:
     try:
         found = {"start s": time.monotonic() - begin}
         cluster = running_cluster(name)
-        found["MiB"] = pss_mib(cluster.supervisor_pid)
+        found["MiB"] = pss_mib(processes(cluster))
         if cluster.registry_url:
             with RegistryClient(cluster.registry_url) as client:
+                client.request("PUT", "/config", {"compatibility": "FULL"})
+                found["MiB with its topic"] = pss_mib(processes(cluster))
                 for kind, text in SCHEMAS.items():
                     body = {"schema": text, "schemaType": kind}
                     client.request("POST", f"/subjects/{kind}/versions", body)
-                    found[f"MiB after {kind}"] = pss_mib(cluster.supervisor_pid)
+                    found[f"MiB after {kind}"] = pss_mib(processes(cluster))
+            registry = next(each for each in processes(cluster) if each.name() == "kc-registry")
+            found["MiB of the registry"] = pss_mib([registry])
         return found
     finally:
         kcluster("down")

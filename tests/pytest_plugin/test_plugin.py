@@ -50,6 +50,15 @@ def test_the_fixtures_give_clusters_that_can_be_broken(run: Run) -> None:
     )
 
 
+@pytest.mark.long
+def test_the_configuration_of_pytest_gives_clusters_their_schemas(
+    run: Run, pytester: pytest.Pytester
+) -> None:
+    (pytester.mkdir("schemas") / "orders-value.avsc").write_text('"string"')
+    pytester.makeini("[pytest]\nkcluster_brokers = 1\nkcluster_schemas = schemas")
+    run("registry").assert_outcomes(passed=3)
+
+
 def test_a_failed_test_is_reported_with_the_cluster(run: Run) -> None:
     result = run("failing", "-o", "kcluster_brokers=2")
     result.assert_outcomes(failed=2, errors=2)
