@@ -45,7 +45,7 @@ def why(
     since: str | None = option("--since TIME", "Only changes of the last TIME, such as 10m or 2h."),
     output_format: WhyFormat = option("-o, --output", "Output format.", WhyFormat.TABLE),
 ) -> None:
-    """Explain the changes of a partition, or why a group rebalanced.
+    """Explain the changes of a partition or a group.
 
     For a partition, it prints each change of leader, ISR, epoch and high watermark, with its cause.
     If the cluster runs, a transaction that holds back consumers with read_committed is shown, too.
