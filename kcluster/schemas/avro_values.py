@@ -308,7 +308,8 @@ class _Writer:
 
     def _union(self, node: Type, value: Any, depth: int) -> None:
         """Takes the first branch that fits. The error is that of the first likely branch."""
-        alone = ((index, value) for index in _likely_branches(node, type(value)))
+        form: type = type(value)
+        alone = ((index, value) for index in _likely_branches(node, form))
         named = []
         if isinstance(value, dict) and len(value) == 1:
             positions = _positions(node)
