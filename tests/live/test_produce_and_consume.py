@@ -179,7 +179,7 @@ def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic
     done = subprocess.run([*command, *READ_COMMITTED], capture_output=True, check=True)
     assert done.stdout == b"committed\n"
     assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"
-    assert consumed(topic, "--grep", "ted") == "committed\naborted\n"
+    assert consumed(topic, "--grep", "ted") == "aborted\ncommitted\n"
     assert consumed(topic, "--grep", "ted", *READ_COMMITTED) == "committed\n"
     assert consumed(topic) == "aborted\ncommitted\n"
 

@@ -12,6 +12,7 @@ import psutil
 import pytest
 from textual.pilot import Pilot
 
+from kcluster.model import counted
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
@@ -237,7 +238,7 @@ def test_members_join_read_and_leave_a_group_by_keys(cluster: LiveCluster) -> No
         await screen.press("escape")
         for left in (2, 1, 0):
             await screen.press("home", "x", "x")
-            await screen.until(lambda left=left: f"{left} member" in screen.text, f"{left} left")  # type: ignore[misc]
+            await screen.until_seen(f"   {counted(left, 'member')}   coordinator")
         await screen.press("home", "m", "s")
         await screen.until_seen(": 300 → 0", "300 records will be read again")
         await screen.press("y")
