@@ -1,0 +1,54 @@
+"""What the plan of a copy asks for, and what the copy of the records reports."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from kcluster.model import TopicPartition
+from kcluster.wire.records import Record
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Which records of a topic are copied. Without any value, all committed ones."""
+
+    last: int | None = None
+    """Only so many of the newest records of the topic, of all its partitions together."""
+    since_ms: int | None = None
+    """Only records with this timestamp or a later one."""
+    keys: frozenset[bytes] = frozenset()
+    sample: float | None = None
+    """The share of the keys, between 0 and 1. Each topic and each run chooses the same keys."""
+
+
+@dataclass(frozen=True, slots=True)
+class TopicTask:
+    """A topic that exists on both sides."""
+
+    name: str
+    selection: Selection = Selection()
+    change: Callable[[Record], Record] | None = None
+    """Masks a record, the same way each time. Raises UsageError if it cannot."""
+    label: str = ""
+    """Stands for the options that select and change records, as the user gave them. A copy goes on
+    after an interruption only with the same label."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    records: int
+    bytes: int
+    """Both count what this run has written, and the target has acknowledged."""
+    offsets_done: int
+    offsets_total: int
+    """Offsets of the source, with those of earlier runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A difference between both sides, or a reason why a partition was not copied to its end."""
+
+    tp: TopicPartition
+    text: str
+    hint: str = ""
