@@ -72,24 +72,9 @@ def read(config_files: list[Path]) -> Values:
 
 
 def _parsed(file: Path) -> dict[str, Any]:
-    import re
-    import tomllib
-
     from kcluster.files import encodings
 
-    try:
-        content = Path(file).read_bytes()
-        text = encodings.decoded(content, str(file), "kcluster config path")
-        return tomllib.loads(text)
-    except OSError as error:
-        why = error.strerror or str(error)
-        raise UsageError(f"cannot read {file}", why, "kcluster config path", 2) from None
-    except tomllib.TOMLDecodeError as error:
-        found = re.search(r"at line (\d+)", str(error))
-        line = text.split("\n")[int(found[1]) - 1] if found else ""
-        odd = encodings.odd_character(line.partition("#")[0])
-        why = f"{error}: there is {odd}" if odd else str(error)
-        raise UsageError(f"{file} is not valid TOML", why, "kcluster config path", 2) from None
+    return encodings.read_toml(file, "kcluster config path")
 
 
 def _flat(table: dict[str, Any], path: Keys = ()) -> Iterator[tuple[tuple[str, ...], Any]]:

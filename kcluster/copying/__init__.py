@@ -7,4 +7,7 @@ The whole copy
 Records
 
 Schemas and masks
+schemas     copies schemas with their ids from one registry to another
+masks       reads the rule file, and applies it to the parts and fields of records
+pseudonyms  the secret, and what replaces a single value
 """

@@ -16,7 +16,8 @@ from __future__ import annotations
 import codecs
 import re
 import unicodedata
-from typing import Final
+from pathlib import Path
+from typing import Any, Final
 
 from kcluster.errors import UsageError
 
@@ -100,6 +101,23 @@ def decoded(content: bytes, place: str, hint: str = "") -> str:
         ) from None
     text = text.removesuffix("\x1a")
     return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
+    """Raises UsageError, which names the line, when the file cannot be read or parsed."""
+    import tomllib  # noqa: PLC0415 - most commands read no such file
+
+    try:
+        text = decoded(file.read_bytes(), str(file), hint)
+        return tomllib.loads(text)
+    except OSError as error:
+        raise UsageError(f"cannot read {file}", error.strerror or str(error), hint, 2) from None
+    except tomllib.TOMLDecodeError as error:
+        found = re.search(r"at line (\d+)", str(error))
+        line = text.split("\n")[int(found[1]) - 1] if found else ""
+        odd = odd_character(line.partition("#")[0])
+        why = f"{error}: there is {odd}" if odd else str(error)
+        raise UsageError(f"{file} is not valid TOML", why, hint, 2) from None
 
 
 def odd_character(text: str) -> str:

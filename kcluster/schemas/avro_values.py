@@ -39,6 +39,10 @@ _FORMS: Final[dict[str, tuple[type, ...]]] = {
 """The Python types that the JSON values of each kind can have."""
 
 
+class Branch(dict[str, object]):
+    """The value of a union under the name of its branch. That name is no field."""
+
+
 class _Misfit(Exception):
     """`path` grows while the exception passes the enclosing values."""
 
@@ -104,7 +108,7 @@ class _Reader:
             value = self.value(branch, depth)
             if value is None or not _is_ambiguous(node):
                 return value
-            return {self._name(branch.label): value}
+            return Branch({self._name(branch.label): value})
         if kind in ("record", "array", "map"):
             _check_limits(self._steps, len(self._data), depth + 1)
             return (
@@ -308,7 +312,8 @@ class _Writer:
 
     def _union(self, node: Type, value: Any, depth: int) -> None:
         """Takes the first branch that fits. The error is that of the first likely branch."""
-        alone = ((index, value) for index in _likely_branches(node, type(value)))
+        form: type = type(value)
+        alone = ((index, value) for index in _likely_branches(node, form))
         named = []
         if isinstance(value, dict) and len(value) == 1:
             positions = _positions(node)

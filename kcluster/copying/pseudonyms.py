@@ -1,0 +1,125 @@
+"""Replaces single values by pseudonyms, which depend only on the value, the kind and a secret.
+
+A plain hash of a phone number can be found by trying all numbers, so this uses HMAC-SHA-256.
+"""
+
+from __future__ import annotations
+
+import base64
+import bisect
+import contextlib
+import hmac
+import os
+import re
+import tempfile
+import uuid
+from datetime import date, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Final
+
+from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.supervisor_client.find import data_home
+from kcluster.supervisor_client.passwords import given_password, make_password
+
+SECRET_VARIABLE: Final = "KCLUSTER_MASK_SECRET"
+SECRET_LENGTH_MIN: Final = 16
+
+KINDS: Final = ("text", "name", "email", "uuid", "digits", "date")
+
+_NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
+_DIGITS_AT_ONCE: Final = 60
+_BOUNDS: Final[list[int]] = sorted(
+    [10**count for count in range(_DIGITS_AT_ONCE + 1)] + [1 << bits for bits in (31, 32, 63, 64)]
+)
+"""A number stays between the same two of these, so it keeps its length and fits its type."""
+_ROUNDS: Final = 8
+_SYLLABLES: Final = [first + second for first in "bdfghjklmnprstvz" for second in "aeiou"]
+
+
+def read_secret() -> tuple[bytes, str]:
+    """The secret, and the variable or the file that has it. The file is made at the first use."""
+    place, text = SECRET_VARIABLE, os.environ.get(SECRET_VARIABLE)
+    if text is None:
+        file = data_home() / ".mask-secret"
+        if not file.exists():
+            _make_secret(file)
+        place, text = str(file), given_password(file)
+    if len(text := text.strip()) < SECRET_LENGTH_MIN:
+        why = f"it has {len(text)} characters, and needs at least {SECRET_LENGTH_MIN}"
+        raise UsageError(f"the secret in {place} is too short", why, "", EXIT_USAGE)
+    return text.encode(errors="surrogateescape"), place
+
+
+def _make_secret(file: Path) -> None:
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile("w", dir=file.parent) as made:  # Its mode is 0600.
+            print(make_password(), file=made, flush=True)
+            os.fsync(made.fileno())
+            with contextlib.suppress(FileExistsError):  # Another copy was faster.
+                os.link(made.name, file)
+    except OSError as error:
+        hint = f"set {SECRET_VARIABLE}"
+        raise UsageError(f"cannot write {file}", str(error.strerror), hint) from None
+
+
+class Pseudonyms:
+    def __init__(self, secret: bytes) -> None:
+        self._secret = secret
+
+    def digest(self, text: str) -> bytes:
+        return hmac.digest(self._secret, text.encode(errors="surrogatepass"), "sha256")
+
+    def of(self, value: str | float | Decimal, kind: str) -> object:
+        """A value of the same type. Raises ValueError if the kind `date` finds no date."""
+        if isinstance(value, bool):
+            return False
+        if isinstance(value, str):
+            return value and self._text(value, kind)
+        digits, mark, exponent = str(value).lower().partition("e")
+        return type(value)(self._digits(digits) + mark + exponent)
+
+    def _text(self, text: str, kind: str) -> str:
+        # Protobuf's 64-bit integers and Avro's decimals arrive as text, and have to stay numbers.
+        if _NUMBER.fullmatch(text) or (kind == "digits" and re.search(r"\d", text)):
+            return self._digits(text)
+        if kind == "uuid":
+            return str(uuid.UUID(bytes=self.digest(f"uuid {text.lower()}")[:16], version=4))
+        digest = self.digest(f"{kind} {text}")
+        if kind == "date":
+            first = date.fromisoformat(text[:10]).replace(month=1, day=1)
+            return f"{first + timedelta(int.from_bytes(digest) % 365)}{text[10:]}"
+        if kind == "name":
+            letters = "".join(_SYLLABLES[byte % len(_SYLLABLES)] for byte in digest[:8])
+            return f"{letters[:6]} {letters[6:]}".title()
+        # 16 letters and digits are also valid base64, which is how Protobuf's bytes arrive.
+        word = base64.b32encode(digest[:10]).decode().lower()
+        return f"{word}@example.com" if kind == "email" else word
+
+    def _digits(self, text: str) -> str:
+        """Other characters and leading zeros stay."""
+        old, new = "".join(re.findall(r"\d", text)), ""
+        for start in range(0, len(old), _DIGITS_AT_ONCE):
+            part = old[start : start + _DIGITS_AT_ONCE]
+            new += f"{self._permuted(int(part)):0{len(part)}}"
+        digits = iter(new)
+        return re.sub(r"\d", lambda _: next(digits), text)
+
+    def _permuted(self, number: int) -> int:
+        """Two numbers never get the same result. With a hash, a third of the ids from 1 to 9,999
+        would merge with others. This is a Feistel network with cycle walking (Black and Rogaway,
+        "Ciphers with Arbitrary Finite Domains")."""
+        if number == 0:  # Protobuf cannot tell it from a field that is not set.
+            return 0
+        index = bisect.bisect(_BOUNDS, number)
+        low, size = _BOUNDS[index - 1], _BOUNDS[index] - _BOUNDS[index - 1]
+        half: int = 1 << (size.bit_length() + 1) // 2
+        number -= low
+        while True:
+            left, right = divmod(number, half)
+            for step in range(_ROUNDS):
+                mixed = int.from_bytes(self.digest(f"number {low} {step} {right}"))
+                left, right = right, (left + mixed) % half
+            if (number := left * half + right) < size:
+                return low + number

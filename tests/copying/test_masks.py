@@ -1,0 +1,235 @@
+"""Rules that replace personal data in records."""
+
+from __future__ import annotations
+
+import json
+import re
+import traceback
+import uuid
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kcluster.copying.masks import Masks
+from kcluster.copying.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
+from kcluster.errors import UsageError
+from kcluster.registry import values
+from kcluster.registry.client import Entry, RegistryClient
+from kcluster.schemas.schema import SchemaType
+from kcluster.wire.records import Record
+from tests.copying.test_schemas import Direct
+from tests.registry.served import record
+
+SECRET = "a secret of the tests"
+ANN = "ann@private.org"
+of = Pseudonyms(SECRET.encode()).of
+
+Read = Callable[..., Masks]
+
+
+@pytest.fixture
+def read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Read:
+    monkeypatch.setenv(SECRET_VARIABLE, SECRET)
+
+    def read(text: str, registry: RegistryClient | None = None, encoding: str = "utf-8") -> Masks:
+        (tmp_path / "mask.toml").write_text(text, encoding)
+        return Masks(tmp_path / "mask.toml", registry)
+
+    return read
+
+
+def masked(masks: Masks, original: Record, topic: str = "t") -> Record:
+    change = masks.for_topic(topic)
+    assert change is not None
+    return change(original)
+
+
+def in_schema(read: Read, kind: SchemaType, text: str, rules: str, value: object) -> Any:
+    registry = Direct()
+    schema, _ = registry.parsed(registry.register("t-value", Entry(text, kind)))
+    result = masked(read(f"[t]\n{rules}", registry), Record(values.encode(schema, 1, value)))
+    assert result.value is not None
+    return schema.decode(result.value[5:])
+
+
+def test_fields_keys_and_headers_get_pseudonyms_that_join(read: Read) -> None:
+    rules = """["t*"]
+        key = "digits"
+        header.User = "email"
+        "value.id" = "digits"
+        value.items.by = "email"
+        value.address = "text"
+        value.address_2."*".zip = "constant:0"
+        value.payload.first_name = "name"
+        value.card = "null"
+        value.phone = "digits"
+        """.replace("\n", "\r\n")
+    value = {
+        "id": 4711,
+        "items": [{"by": ANN, "count": 2}, {"by": None}],
+        "address": {"lines": ["Elm Street"], "is_home": True},
+        "address_2": {"work": {"zip": 12345}},
+        "payload": '{"firstName": "Ann"}',
+        "card": {"number": 1},
+        "phone": "+49 171-5550123",
+    }
+    original = Record(json.dumps(value).encode(), b"4711", [("user", ANN.encode()), ("a", b"b")], 5)
+    result = masked(read(rules, encoding="utf-16"), original)
+    new = json.loads(result.value or b"")
+    assert re.fullmatch(r"\w{16}@example\.com", email := new["items"][0]["by"])
+    assert re.fullmatch(r"\+\d\d \d{3}-\d{7}", new["phone"])
+    assert (new["id"], new["phone"]) != (4711, value["phone"])
+    assert new == {
+        "id": int(result.key or b""),
+        "items": [{"by": email, "count": 2}, {"by": None}],
+        "address": {"lines": [of("Elm Street", "text")], "is_home": False},
+        "address_2": {"work": {"zip": 0}},
+        "payload": f'{{"firstName":"{of("Ann", "name")}"}}',
+        "card": None,
+        "phone": new["phone"],
+    }
+    assert (result.headers, result.timestamp) == ([("user", email.encode()), ("a", b"b")], 5)
+    assert masked(read(rules), original, "t2") == result
+
+
+def test_tombstones_stay_tombstones(read: Read) -> None:
+    masks = read('[t]\nkey = "binary-integer"\nvalue.a = "text"')
+    result = masked(masks, Record(None, (4711).to_bytes(8)))
+    assert (result.value, int.from_bytes(result.key or b"")) == (None, of(4711, "digits"))
+
+
+def test_pseudonyms_are_the_same_in_every_release() -> None:
+    found = [of(ANN, "email"), of("Ann", "name"), of(4711, "digits"), of("1985-03-02", "date")]
+    assert found == ["iqherinrfjenmoc6@example.com", "Jiluhe Tegakihopo", 9178, "1985-06-21"]
+    assert uuid.UUID(str(of("a", "uuid"))).version == 4
+
+
+def test_numbers_stay_distinct_and_in_their_types() -> None:
+    assert sorted(int(str(of(number, "digits"))) for number in range(1000)) == list(range(1000))
+    for bits in (31, 32, 63, 64):
+        for number in range(2**bits - 20, 2**bits):
+            assert int(str(of(number, "digits"))) < 2**bits
+            assert of(str(number), "text") == str(of(number, "digits")) != str(number)
+    assert type(of(1.5e-9, "digits")) is float
+
+
+def test_avro_is_masked_inside_unions_and_logical_types(read: Read) -> None:
+    either = [record("Card", owner="string"), record("Bank", owner=["string", "bytes"])]
+    schema = record("Order", pay=either, born={"type": "int", "logicalType": "date"})
+    value = {"pay": {"shop.Bank": {"owner": {"string": ANN}}}, "born": "1985-03-02"}
+    rules = 'value.pay.owner = "email"\nvalue.born = "date"'
+    assert in_schema(read, SchemaType.AVRO, json.dumps(schema), rules, value) == {
+        "pay": {"shop.Bank": {"owner": {"string": of(ANN, "email")}}},
+        "born": of("1985-03-02", "date"),
+    }
+
+
+PROTO = 'syntax = "proto3"; message A { string e_mail = 1; int64 id = 2; bytes photo = 3; }'
+
+
+def test_protobuf_is_masked_under_both_spellings_of_a_name(read: Read) -> None:
+    value = {"e_mail": ANN, "id": "4711", "photo": "YW5u"}
+    rules = 'value.eMail = "email"\nvalue.id = "text"\nvalue.photo = "text"'
+    assert in_schema(read, SchemaType.PROTOBUF, PROTO, rules, value) == {
+        "e_mail": of(ANN, "email"),
+        "id": str(of(4711, "digits")),
+        "photo": of("YW5u", "text"),
+    }
+
+
+def test_what_the_decoder_skips_does_not_reach_the_target(read: Read) -> None:
+    registry = Direct()
+    registry.register("t-value", Entry(PROTO, SchemaType.PROTOBUF))
+    masks = read('[t]\nvalue.a = "null"', registry)
+    assert masked(masks, Record(b"\0\0\0\0\1\0" + b"\x4a\x03ann")).value == b"\0\0\0\0\1\0"
+    assert masked(masks, Record(b'{"b": "ann", "b": 1}')).value == b'{"b":1}'
+
+
+JSON_SCHEMA = json.dumps({"properties": {"a": {"pattern": "@"}, "b": {"maxLength": 3}}})
+
+
+def test_json_schema_is_masked_and_a_rule_that_breaks_it_is_named(read: Read) -> None:
+    value, rules = {"a": ANN, "b": "ann"}, 'value.a = "email"\n'
+    assert in_schema(read, SchemaType.JSON, JSON_SCHEMA, rules, value)["a"] == of(ANN, "email")
+    with pytest.raises(UsageError) as caught:
+        in_schema(read, SchemaType.JSON, JSON_SCHEMA, rules + 'value.b = "name"', value)
+    assert caught.value.why == 'schema 1 does not allow the result of value.b = "name"'
+
+
+@pytest.mark.parametrize(
+    ("value", "has_registry", "why"),
+    [
+        (b"\0\0\0\0\1\2\6ann\x01", True, "it does not fit schema 1"),
+        (b"\0\0\0\0\2" + b'{"b": "annie"}', True, "it does not fit schema 2"),
+        (b"\0\0\0\0\7\6ann", True, "the registry has no schema 7"),
+        (b"\0\0\0\0\1\0", False, "the source has no registry"),
+        (b'{"a": "ann"', False, "no JSON object"),
+        (b'"ann"', False, "no JSON object"),
+        (b'{"a": "ann"}', False, 'value.a = "date" does not fit the text'),
+        (b'{"c": "{ann"}', False, "not valid JSON"),
+    ],
+)
+def test_a_record_that_cannot_be_masked_is_an_error_that_does_not_quote_it(
+    read: Read, value: bytes, has_registry: bool, why: str
+) -> None:
+    registry = Direct()
+    registry.add("map", {"type": "map", "values": "string"})
+    registry.register("json", Entry(JSON_SCHEMA, SchemaType.JSON))
+    masks = read('[t]\nvalue.a = "date"\nvalue.c.d = "text"', registry if has_registry else None)
+    with pytest.raises(UsageError, match="the value at offset 9 of t cannot be masked") as caught:
+        masked(masks, Record(value, offset=9))
+    assert why in caught.value.why
+    assert not re.search(r"\bann", "".join(traceback.format_exception(caught.value, limit=0)))
+
+
+def test_topics_without_rules_and_rules_without_matches_are_named(read: Read) -> None:
+    masks = read('[t]\nvalue.a = "text"\nvalue.typo = "text"\n[tpyo]\nkey = "text"')
+    assert masks.for_topic("plain") is None
+    masked(masks, Record(b'{"a": null}'))
+    assert masks.lines()[1:] == [
+        "  plain: no rule, so it is copied unmasked",
+        '  t: value.a = "text", value.typo = "text"',
+        "  [tpyo] matches no topic of this copy",
+    ]
+    assert masks.unused() == ['[t] value.typo = "text"']
+
+
+def test_the_rule_of_a_topic_overrides_that_of_a_pattern(read: Read) -> None:
+    masks = read('[t]\nkey = "email"\n["*"]\nkey = "null"')
+    assert masked(masks, Record(key=ANN.encode())).key == str(of(ANN, "email")).encode()
+    assert masked(masks, Record(key=ANN.encode()), "other").key is None
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("", "it has no rule"),
+        ('key = "text"', "key belongs to no topic"),
+        ('[shop.orders]\nkey = "text"', "unknown key orders.key"),
+        ('[t]\nheader = "text"', "unknown key header"),
+        ('[t]\nvalue.a = "mail"', r"value.a of \[t\] has the unknown kind 'mail'"),
+        ("[t]\nvalue.a = {}", "unknown kind"),
+        ('[t]\n"value.a[0]" = "text"', "has brackets"),
+        ("[t]\nkey = \u201ctext\u201d", "line 2.*U.201C"),
+    ],
+)
+def test_a_wrong_file_is_refused(read: Read, text: str, error: str) -> None:
+    with pytest.raises(UsageError, match=error):
+        read(text)
+
+
+def test_the_secret_is_made_once_is_private_and_changes_the_label(
+    read: Read, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    labels = [read(f'[t]\nkey = "{kind}"').label("t") for kind in ("text", "name")]
+    monkeypatch.setenv(SECRET_VARIABLE, "")
+    with pytest.raises(UsageError, match="too short"):
+        read_secret()
+    monkeypatch.delenv(SECRET_VARIABLE)
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "new"))
+    assert read_secret() == read_secret()
+    [file] = (tmp_path / "new").iterdir()
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert len({*labels, read('[t]\nkey = "text"').label("t")}) == 3
