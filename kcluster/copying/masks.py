@@ -12,6 +12,7 @@ decoder has skipped reaches the target. Errors never quote a record.
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -32,7 +33,7 @@ from kcluster.wire.records import Header, Record
 _CONSTANT: Final = "constant:"
 _INTEGER: Final = "binary-integer"
 """The 4 or 8 bytes of Kafka's IntegerSerializer and LongSerializer."""
-_ALL_KINDS: Final = (*KINDS, _INTEGER, "null", f"{_CONSTANT}VALUE")
+_ALL_KINDS: Final = (*KINDS, _INTEGER, "null", "keep", f"{_CONSTANT}VALUE")
 
 
 @dataclass(eq=False, slots=True)
@@ -88,7 +89,7 @@ class Masks:
     def unused(self) -> list[str]:
         """The rules that have matched nothing, although their topics had records."""
         unused = [rule for rule in self._rules if rule.is_tried and not rule.is_used]
-        return [f"[{printable(rule.topics)}] {rule}" for rule in unused]
+        return [f"{rule} of [{printable(rule.topics)}] has matched nothing" for rule in unused]
 
     def _rules_of(self, topic: str) -> list[_Rule]:
         """Of several rules for one field, the last one counts."""
@@ -108,8 +109,11 @@ class Masks:
             try:
                 return self._part(content, own, path, record.headers)
             except _Unmaskable as error:
-                what = f"the {path[0]} at offset {record.offset} of {topic} cannot be masked"
-                raise UsageError(what, *error.args) from None
+                reason = error.args
+            except (ValueError, RecursionError):
+                reason = ("it is nested too deeply, or has a number that JSON cannot hold",)
+            what = f"the {path[0]} at offset {record.offset} of {topic} cannot be masked"
+            raise UsageError(what, *reason)
 
         for rule in rules:
             rule.is_tried = True
@@ -127,6 +131,8 @@ class Masks:
         whole = _mark_used(rules, depth)
         if whole and whole.kind == "null":
             return None
+        if whole and whole.kind == "keep" and all(len(rule.path) == depth for rule in rules):
+            return content
         if whole and whole.kind == _INTEGER:
             if len(content) not in (4, 8):
                 raise _Unmaskable(f"{whole} needs 4 or 8 bytes, and it has {len(content):,}")
@@ -142,14 +148,14 @@ class Masks:
         if isinstance(value, dict | list | str):
             if whole or not isinstance(value, str) or _is_nested(value):
                 return json_text.write(self._walk(value, rules, depth)).encode()
-        elif whole:
+        elif whole and whole.kind != "keep":
             text = content.decode(errors="surrogateescape")
             if whole.kind in ("digits", "date") and not text.isprintable():
                 raise _Unmaskable(f"it is binary data, most of which {whole} would keep")
             return str(self._leaf(text, whole)).encode()
         elif content == b"null":
             return content
-        raise _Unmaskable(f"it is no JSON object and names no schema, so {rules[0]} finds no field")
+        raise _Unmaskable("it is no JSON object and names no schema, so rules find no field in it")
 
     def _decoded(
         self, content: bytes, headers: Sequence[Header], *, is_key: bool
@@ -174,7 +180,7 @@ class Masks:
             return decoded.with_value(self._walk(decoded.value, rules, 1))
         except InvalidValue:
             pass  # Its message quotes the record, so the cause is found by trying each rule.
-        hint = "another kind for this field, such as digits, date, null or constant:VALUE"
+        hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
         for tried in ([], *([rule] for rule in rules)):
             try:
                 decoded.with_value(self._walk(decoded.value, tried, 1))
@@ -204,9 +210,10 @@ class Masks:
                 name: self._walk(item, _below(rules, depth, name), depth + 1, rule)
                 for name, item in value.items()
             }
-        if rule:
+        if rule and rule.kind != "keep":
             return self._leaf(value, rule)
-        if isinstance(value, str) and _is_nested(value):
+        rules = [each for each in rules if len(each.path) > depth]
+        if rules and isinstance(value, str) and _is_nested(value):
             try:
                 inner = json_text.read(value)
             except ValueError:
@@ -250,8 +257,8 @@ def _mark_used(rules: list[_Rule], depth: int) -> _Rule | None:
 
 
 def _is_nested(text: str) -> bool:
-    """Whether a text seems to hold JSON, as the payload of an envelope often does."""
-    return text.lstrip().startswith(("{", "["))
+    """Whether a text seems to hold JSON objects, as the payload of an envelope often does."""
+    return re.match(r"[\s[]*{", text) is not None
 
 
 def _read(file: Path) -> list[_Rule]:

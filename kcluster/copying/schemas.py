@@ -98,7 +98,13 @@ class SchemaCopy:
     # --- reading the source
 
     def _chosen(self) -> list[str]:
-        names = self._source.ask(list[str], "GET", "/subjects?deleted=true")
+        try:
+            names = self._source.ask(list[str], "GET", "/subjects?deleted=true")
+        except Refused as refusal:
+            if refusal.status != 403:
+                raise
+            self._note(f"No schema is copied, since {refusal.what}: {refusal.why}")
+            return []
         if any(name.startswith(":.") for name in names):
             self._note("Subjects outside the default context are left out.")
             names = [name for name in names if not name.startswith(":.")]

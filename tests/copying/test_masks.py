@@ -94,7 +94,22 @@ def test_fields_keys_and_headers_get_pseudonyms_that_join(read: Read) -> None:
     assert masked(read(rules), original, "t2") == result
 
 
-def test_tombstones_stay_tombstones(read: Read) -> None:
+def test_a_rule_for_everything_also_masks_fields_that_nobody_expected(read: Read) -> None:
+    rules = """[t]
+        value = "text"
+        "value.state" = "keep"
+        "value.state.by" = "null"
+        header."*" = "null"
+        header.trace = "keep"
+        """
+    original = b'{"new": "ann", "state": {"is": "[paid]", "by": "ann", "raw": "{"}}'
+    result = masked(read(rules), Record(original, headers=[("trace", b"\xff"), ("user", b"ann")]))
+    state = {"is": "[paid]", "by": None, "raw": "{"}
+    assert json.loads(result.value or b"") == {"new": of("ann", "text"), "state": state}
+    assert result.headers == [("trace", b"\xff"), ("user", None)]
+
+
+def test_a_tombstone_stays_one_and_its_binary_key_joins_with_numbers(read: Read) -> None:
     masks = read('[t]\nkey = "binary-integer"\nvalue.a = "text"')
     result = masked(masks, Record(None, (4711).to_bytes(8)))
     assert (result.value, int.from_bytes(result.key or b"")) == (None, of(4711, "digits"))
@@ -193,7 +208,7 @@ def test_topics_without_rules_and_rules_without_matches_are_named(read: Read) ->
         '  t: value.a = "text", value.typo = "text"',
         "  [tpyo] matches no topic of this copy",
     ]
-    assert masks.unused() == ['[t] value.typo = "text"']
+    assert masks.unused() == ['value.typo = "text" of [t] has matched nothing']
 
 
 def test_the_rule_of_a_topic_overrides_that_of_a_pattern(read: Read) -> None:

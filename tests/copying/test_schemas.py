@@ -149,14 +149,10 @@ def test_a_later_call_writes_only_what_is_new(source: Direct) -> None:
     copy.carry_out()
     target.writes_left = 0
     copy.carry_out()
-    source.add("orders-value", record("Order", to="shop.Address", count="int"), *_address(source))
+    source.add("orders-value", "int")
     target.writes_left = 3
     copy.carry_out()
     assert target.state() == source.state()
-
-
-def _address(source: Direct) -> tuple[Reference, ...]:
-    return source.version("orders-value").references or ()
 
 
 def test_the_level_of_the_source_becomes_that_of_the_copied_subjects(source: Direct) -> None:
@@ -167,9 +163,11 @@ def test_the_level_of_the_source_becomes_that_of_the_copied_subjects(source: Dir
     assert levels == ["FULL", "NONE", "BACKWARD"]
 
 
-def test_a_user_who_may_not_read_levels_gets_the_schemas(source: Direct) -> None:
+def test_a_user_who_may_not_read_everything_is_told_what_is_left_out(source: Direct) -> None:
     source.refuses, target = "/config", Direct()
     copy = SchemaCopy(source, target, ["orders"])
     copy.carry_out()
     assert "does not let this user read" in copy.lines()[-1]
     assert target.version("orders-value").id == 4
+    source.refuses = "/subjects"
+    assert "No schema is copied" in SchemaCopy(source, target, None).lines()[-1]
