@@ -111,6 +111,7 @@ class Exchange(PendingRequests):
         None if it lacks nothing."""
         self.descriptions = 0
         """The number of Metadata responses so far."""
+        self.cluster_id = ""
 
     def lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
         super().lost(broker_id, now_ms, why)
@@ -338,6 +339,7 @@ class Exchange(PendingRequests):
         self.waits.end(CLUSTER)
         self._is_unanswered = False
         self.descriptions += 1
+        self.cluster_id = response.cluster_id or ""
         self.learn_brokers(response)
         faults_ms: list[int] = []
         for topic in response.topics:

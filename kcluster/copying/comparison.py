@@ -1,0 +1,149 @@
+"""Reads a partition on both sides, and compares timestamps, keys, headers and values in order.
+
+Batches with equal bytes are not decoded. A side may lack a record only where it lacks an offset:
+the source's retention and compaction go on during a copy, and so may those of the target after it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+
+from kcluster.copying.partition import PartitionCopy
+from kcluster.copying.questions import LATEST, LIST
+from kcluster.copying.reading import Batch, Reader, digest
+from kcluster.copying.resuming import DELETE_IT
+from kcluster.copying.work import Stopped, Work
+from kcluster.wire.records import HEADER_BYTES, Record
+
+
+class _Cursor:
+    def __init__(self, reader: Reader) -> None:
+        self.reader = reader
+        self.records: deque[Record] = deque()
+        self.batch: Batch | None = None
+        """The next batch while none of it is decoded."""
+        self.excused = 0
+        """How many records of the other side were skipped, because this side has removed them."""
+        self._parts: Iterator[list[Record]] = iter(())
+        self._digests: set[int] | None = None
+
+    @property
+    def may_lack(self) -> bool:
+        return self.excused < self.reader.absent
+
+    def fill(self, *, decodes: bool) -> Work[None]:
+        """Get records, or without `decodes` at least a batch. At the end there is neither."""
+        while not self.records:
+            if (part := next(self._parts, None)) is not None:
+                self.records, self._digests = deque(part), None
+                continue
+            self.batch = self.batch or (yield from self.reader.batch())
+            if self.batch is None or not decodes:
+                return
+            self._parts, self.batch = self.batch.parts, None
+
+    def has_soon(self, record: Record) -> bool:
+        if self._digests is None:
+            self._digests = set(map(digest, self.records))
+        return digest(record) in self._digests
+
+
+def _are_equal(one: Batch | None, other: Batch | None) -> bool:
+    return (
+        one is not None
+        and other is not None
+        and one.is_whole
+        and other.is_whole
+        and one.header.base_timestamp == other.header.base_timestamp
+        and one.header.compression == other.header.compression
+        and bytes(one.data[HEADER_BYTES:]) == bytes(other.data[HEADER_BYTES:])
+    )
+
+
+def _difference(one: Record, other: Record) -> str:
+    if one.value != other.value:
+        return "value"
+    if one.key != other.key:
+        return "key"
+    if one.timestamp != other.timestamp:
+        return "timestamp"
+    return "" if one.headers == other.headers else "headers"
+
+
+class Comparison:
+    def __init__(self, copy: PartitionCopy) -> None:
+        pairs = copy.pairs
+        assert pairs is not None
+        self._copy = copy
+        self._first, self._target_end = pairs.sources[0], pairs.target
+        self.total = pairs.source - self._first
+        self.done = 0
+        """Both count offsets of the source."""
+        self._target_first = pairs.targets[0]
+
+    def run(self) -> Work[None]:
+        """Raises Stopped with the first difference."""
+        copy = self._copy
+        source = _Cursor(copy.read_source(self._first, self._first + self.total))
+        target = _Cursor(copy.read_target(self._target_first, self._target_end))
+        deleted = 0
+        while True:
+            self.done = source.reader.position - self._first
+            yield from source.fill(decodes=False)
+            yield from target.fill(decodes=False)
+            if _are_equal(source.batch, target.batch):
+                source.batch = target.batch = None
+                continue
+            yield from source.fill(decodes=True)
+            yield from target.fill(decodes=True)
+            ours, theirs = source.records, target.records
+            if not ours and not theirs:
+                break
+            if not ours or not theirs or _difference(ours[0], theirs[0]):
+                is_trimmed = target.reader.absent == target.reader.trimmed
+                deleted += _skip_one(source, target) and is_trimmed
+            while ours and theirs and not _difference(ours[0], theirs[0]):
+                ours.popleft()
+                theirs.popleft()
+        if deleted:
+            raise Stopped(
+                f"the target has deleted its first {target.reader.trimmed:,} copied records, of"
+                f" which the source still has {deleted:,}",
+                "look at retention.ms and retention.bytes of the topic in the target",
+            )
+        end = (yield copy.target.ask(LIST, copy.tp, LATEST)).offset
+        if end > self._target_end and copy.is_certain:
+            raise Stopped(
+                f"the target has records from offset {self._target_end} on that this process has"
+                " not written",
+                "another program or a second copy writes to the topic",
+            )
+
+
+def _skip_one(source: _Cursor, target: _Cursor) -> bool:
+    """Skip the next record of one side, which the other side has removed. Returns whether it is
+    one of the source. Raises Stopped if neither side can have removed one."""
+    ours = source.records[0] if source.records else None
+    theirs = target.records[0] if target.records else None
+    skips_ours = ours is not None and target.may_lack
+    skips_theirs = theirs is not None and source.may_lack
+    if ours is not None and theirs is not None and skips_ours and skips_theirs:
+        skips_ours = source.has_soon(theirs) or (
+            not target.has_soon(ours) and ours.timestamp < theirs.timestamp
+        )
+    if skips_ours or skips_theirs:
+        (source if skips_ours else target).records.popleft()
+        (target if skips_ours else source).excused += 1
+        return skips_ours
+    if theirs is None:
+        assert ours is not None
+        text = f"the target lacks the source's records from offset {ours.offset} on"
+    elif ours is None:
+        text = f"the source lacks the target's records from offset {theirs.offset} on"
+    else:
+        text = (
+            f"offset {ours.offset} of the source and offset {theirs.offset} of the target differ in"
+            f" their {_difference(ours, theirs)}"
+        )
+    raise Stopped(text, DELETE_IT)

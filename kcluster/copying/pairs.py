@@ -1,0 +1,95 @@
+"""Pairs of offsets, which say how far a partition has been copied, and where its records are.
+
+A pair (s, t) says that the copied records below the source's offset s are exactly those below the
+target's offset t. It stays true forever, so an old pair is as safe as a new one. The pairs of a
+partition are the metadata of an offset that the group `questions.GROUP` commits in the target.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from bisect import bisect_right
+from typing import Final
+
+import msgspec
+
+PAIRS_MAX: Final = 32
+"""They need less than 1,500 bytes. Brokers allow 4,096 (`offset.metadata.max.bytes`)."""
+
+FIRST_PRODUCER_ID: Final = 0x6B63 << 48
+"""Brokers count the producer ids that they give from 0 on, and never come near this one."""
+
+
+def fingerprint(data: bytes) -> str:
+    return hashlib.blake2b(data, digest_size=8).hexdigest()
+
+
+class Origin(msgspec.Struct, frozen=True, array_like=True):
+    """Fingerprints of what has to stay the same for a copy to go on."""
+
+    source: str
+    target: str
+    label: str
+
+
+class Pairs(msgspec.Struct, omit_defaults=True):
+    origin: Origin
+    sources: list[int]
+    targets: list[int]
+    """Both ascend. The first pair is where the copy began, and the last is where it goes on."""
+    since_ms: int | None = None
+    """The time that `Selection.since_ms` had in the first run."""
+    overtaken: int = 0
+    """How many offsets the source has deleted before they were copied."""
+
+    @staticmethod
+    def parse(text: str | None) -> Pairs | None:
+        """None for a text that no copy has written."""
+        try:
+            pairs = msgspec.json.decode(text or "", type=Pairs)
+        except msgspec.DecodeError:
+            return None
+        return pairs if 0 < len(pairs.sources) == len(pairs.targets) else None
+
+    def text(self) -> str:
+        return msgspec.json.encode(self).decode()
+
+    @property
+    def source(self) -> int:
+        """The next offset to read."""
+        return self.sources[-1]
+
+    @property
+    def target(self) -> int:
+        """The offset that the next record gets."""
+        return self.targets[-1]
+
+    @property
+    def producer_id(self) -> int:
+        """Each process computes the same id, and counts `sequence` in offsets of the target. So the
+        broker accepts only one batch for each offset, whichever process sends it (KIP-98). An id
+        from InitProducerId would differ between two processes that begin at the same time."""
+        return FIRST_PRODUCER_ID + self.targets[0]
+
+    @property
+    def sequence(self) -> int:
+        return (self.target - self.targets[0]) & 0x7FFFFFFF
+
+    def advance(self, source: int, target: int) -> None:
+        """Add a pair. Beyond PAIRS_MAX, remove the one whose neighbours are closest together."""
+        sources, targets = self.sources, self.targets
+        assert 0 <= target - self.target <= source - self.source
+        if source == self.source:
+            return
+        if len(sources) > 1 and source - sources[-2] == target - targets[-2]:
+            del sources[-1], targets[-1]
+        sources.append(source)
+        targets.append(target)
+        if len(sources) > PAIRS_MAX:
+            index = min(range(1, PAIRS_MAX), key=lambda at: sources[at + 1] - sources[at - 1])
+            del sources[index], targets[index]
+
+    def around(self, source: int) -> tuple[int, int, int, int]:
+        """The pair at or before this offset, and the pair after it: (s, t, next s, next t)."""
+        at = bisect_right(self.sources, source)
+        return self.sources[at - 1], self.targets[at - 1], self.sources[at], self.targets[at]

@@ -1,0 +1,291 @@
+"""Copies one partition, so that the target gets each record once.
+
+One batch at a time is on its way. Its sequence number stands for the offset that it has to get (see
+`Pairs.producer_id`), so the broker refuses it if another batch has got there first: a late one of a
+killed process, or one of a second copy. Whenever it is not certain what the target has, the copy
+looks at it (`resuming`) before it writes again. It does not rely on repeating a batch, because
+Kafka forgets a producer whose records are older than `producer.id.expiration.ms`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from kcluster.copying import resuming
+from kcluster.copying.link import AGAIN, GIVE_UP_MS, TEMPORARY, Link, error_name
+from kcluster.copying.packing import BATCH_BYTES_MAX, Packed, Packer
+from kcluster.copying.pairs import Origin, Pairs, fingerprint
+from kcluster.copying.questions import (
+    EARLIEST,
+    GROUP,
+    LATEST,
+    LIST,
+    LIST_COMMITTED,
+    LOAD,
+    PRODUCE,
+    SAVE,
+)
+from kcluster.copying.reading import Reader, Rule
+from kcluster.copying.resuming import DELETE_IT, written_by_others
+from kcluster.copying.task import Finding, TopicTask
+from kcluster.copying.work import Scheduler, Stopped, Work
+from kcluster.errors import ErrorCode
+from kcluster.model import TopicPartition
+
+FETCHES_PER_TURN: Final = 16
+SAVE_RECORDS: Final = 50_000
+SAVE_MS: Final = 1_000
+"""The pairs are saved after so many records, or after this time if they have changed."""
+RENEW_MS: Final = 3_600_000
+"""They are saved after this time in any case, because committed offsets expire."""
+
+TOO_LARGE: Final = frozenset({ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE})
+OVERTAKEN: Final = frozenset(
+    {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_SEQUENCE_NUMBER}
+)
+
+
+class PartitionCopy:
+    def __init__(
+        self, scheduler: Scheduler, source: Link, target: Link, task: TopicTask, index: int
+    ) -> None:
+        self.source, self.target, self.task = source, target, task
+        self.tp = TopicPartition(task.name, index)
+        self.pairs: Pairs | None = None
+        """None until they are loaded, or the copy has begun."""
+        self.start = self.end = 0
+        """The source's log start offset at first, and its last stable offset."""
+        self.has_open_transaction = False
+        self.records = self.bytes = 0
+        self.stopped: Finding | None = None
+        self.is_ending = False
+        """Set to end the work after the batch that is on its way."""
+        self.is_certain = False
+        """Whether the last pair is known to be at the end of the target."""
+        self._scheduler = scheduler
+        self._target_end = 0
+        self._keeps_up = False
+        """Whether it follows the source, and its last turn has reached the end."""
+        self._bytes_max = BATCH_BYTES_MAX
+        self._saved, self._saved_ms = (-1, -1), 0
+        self._in_doubt: tuple[int, int, int] | None = None
+        """(the target's offset after it, records, bytes) of a batch without an answer."""
+        self._failing_since_ms: int | None = None
+
+    @property
+    def is_caught_up(self) -> bool:
+        has_all = self.pairs is not None and self.is_certain and self.pairs.source >= self.end
+        return has_all or self._keeps_up or self.stopped is not None
+
+    def guarded(self, work: Work[object]) -> Work[None]:
+        """Do work that may stop this partition, while the others go on."""
+        try:
+            yield from work
+        except Stopped as stopped:
+            self.stopped = self.stopped or Finding(self.tp, stopped.text, stopped.hint)
+
+    def read_source(self, start: int, end: int) -> Reader:
+        assert self.pairs is not None
+        return Reader(self.source, self.tp, start, end, Rule.of(self.task, self.pairs.since_ms))
+
+    def read_target(self, start: int, end: int) -> Reader:
+        return Reader(self.target, self.tp, start, end)
+
+    # --- before the first record
+
+    def check(self) -> Work[None]:
+        """Only read, and raise Stopped if the target has records that are not of this copy."""
+        if (yield from self._is_target_empty()):
+            return
+        yield from self._load(is_empty=False)
+        assert self.pairs is not None
+        unsaved = self.read_target(self.pairs.target, self._target_end)
+        yield from self._scheduler.in_turn(resuming.unsaved_records(unsaved, self.pairs))
+
+    def open(self) -> Work[None]:
+        """Find the ends of the source, and the pairs of an earlier run."""
+        high_watermark = (yield self.source.ask(LIST, self.tp, LATEST)).offset
+        self.start = (yield self.source.ask(LIST, self.tp, EARLIEST)).offset
+        self.end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+        self.has_open_transaction = self.end < high_watermark
+        yield from self._load(is_empty=(yield from self._is_target_empty()))
+
+    def begin(self, start: int, since_ms: int | None) -> Work[None]:
+        """Save the first pair. No record is written before it."""
+        self.pairs = Pairs(self._origin(), [start], [self._target_end], since_ms)
+        self._saved = (-1, -1)
+        yield from self._save()
+
+    def _origin(self) -> Origin:
+        parts = (self.source.identity(self.tp.topic), self.target.identity(self.tp.topic))
+        return Origin(*map(fingerprint, (*parts, self.task.label.encode(errors="replace"))))
+
+    def _is_target_empty(self) -> Work[bool]:
+        start = (yield self.target.ask(LIST, self.tp, EARLIEST)).offset
+        self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
+        return bool(start >= self._target_end)
+
+    def _load(self, *, is_empty: bool) -> Work[None]:
+        """Take the saved pairs if they are of this copy. Others count only if there are records."""
+        saved = Pairs.parse((yield self.target.ask(LOAD, self.tp)).metadata)
+        origin = self._origin()
+        if saved is not None and saved.origin == origin:
+            if saved.target > self._target_end:
+                yield from self._is_target_empty()  # A second copy may have written since.
+            self._ensure_not_lost(saved)
+            self.pairs = saved
+        elif is_empty:
+            return
+        elif saved is None or saved.origin.target != origin.target:
+            raise Stopped(
+                f"the target has records, and the group {GROUP} knows of no copy that wrote them",
+                f"if they are not needed, {DELETE_IT}",
+            )
+        elif saved.origin.source != origin.source:
+            raise Stopped(
+                "the target has records of another source, or of a topic that was deleted there"
+                " and created again",
+                f"if they are not needed, {DELETE_IT}",
+            )
+        else:
+            raise Stopped(
+                "the target has records of a copy with another selection or other masks",
+                f"give the same options as then, or {DELETE_IT}",
+            )
+
+    def _ensure_not_lost(self, pairs: Pairs) -> None:
+        if self._target_end < pairs.target:
+            raise Stopped(
+                f"the target has lost copied records: it ends at offset {self._target_end}, and"
+                f" has acknowledged {pairs.target}",
+                DELETE_IT,
+            )
+
+    # --- copying
+
+    def run(self, *, follows: bool) -> Work[None]:
+        yield from self.guarded(self._run(follows=follows))
+        if self.pairs is not None:
+            yield from self.guarded(self._save())
+
+    def _run(self, *, follows: bool) -> Work[None]:
+        scheduler = self._scheduler
+        while not self.is_ending:
+            assert self.pairs is not None
+            if self._failing_since_ms is not None:
+                yield scheduler.pause()
+            if not self.is_certain:
+                yield from self._look_at_target()
+            elif self.pairs.source < self.end:
+                yield from scheduler.in_turn(self._copy_some(self.pairs))
+                self._keeps_up = self._keeps_up and self.pairs.source >= self.end
+            elif follows:
+                self._keeps_up = True
+                yield scheduler.pause()
+                latest = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+                self.end = max(self.end, latest)
+            else:
+                return
+            yield from self._save_if_due()
+
+    def _look_at_target(self) -> Work[None]:
+        assert self.pairs is not None
+        known = self.pairs
+        self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
+        self._ensure_not_lost(known)
+        if self._in_doubt is not None and self._in_doubt[0] == self._target_end:
+            self._count(*self._in_doubt[1:])
+        elif self._target_end - known.target > SAVE_RECORDS:
+            yield from self._load(is_empty=False)  # A second copy may have saved later pairs.
+        pairs, self._in_doubt = self.pairs, None
+        if self._target_end > pairs.target:
+            end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+            source = self.read_source(pairs.source, end)
+            target = self.read_target(pairs.target, self._target_end)
+            yield from self._scheduler.in_turn(resuming.resume(source, target, pairs))
+            self._failing_since_ms = None
+        if pairs.source > self.end:
+            end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+            if end < pairs.source:
+                lost = f"it ends at offset {end}, and was copied up to {pairs.source}"
+                raise Stopped(f"the source has lost records: {lost}", DELETE_IT)
+        self.is_certain = True
+
+    def _copy_some(self, pairs: Pairs) -> Work[None]:
+        reader, packer = self.read_source(pairs.source, self.end), Packer(self._bytes_max)
+        reader.fetches_left = FETCHES_PER_TURN
+        while not self.is_ending:
+            batch = yield from reader.batch()
+            if batch is None or reader.trimmed:
+                if not (yield from self._write(pairs, packer.flush())):
+                    return
+                pairs.overtaken, reader.trimmed = pairs.overtaken + reader.trimmed, 0
+                after = reader.position if batch is None else batch.header.base_offset
+                pairs.advance(max(after, pairs.source), pairs.target)
+            if batch is None:
+                return
+            is_last = reader.position >= reader.end
+            if not (yield from self._write(pairs, packer.add(batch, is_last=is_last))):
+                return
+
+    def _write(self, pairs: Pairs, batches: Iterable[Packed]) -> Work[bool]:
+        """Returns False if the copy has to read again from the last pair."""
+        for packed in batches:
+            batch = packed.signed(pairs.producer_id, pairs.sequence)
+            answer = yield self.target.ask(PRODUCE, self.tp, batch)
+            if answer.error_code:
+                self._refused(pairs, packed, answer.error_code, answer.error_message)
+                return False
+            if answer.base_offset != pairs.target:
+                raise written_by_others(pairs.target)
+            self._failing_since_ms = None
+            self._count(packed.count, len(batch))
+            pairs.advance(packed.after, pairs.target + packed.count)
+            yield from self._save_if_due()
+        return True
+
+    def _count(self, records: int, size: int) -> None:
+        self.records += records
+        self.bytes += size
+
+    def _refused(self, pairs: Pairs, packed: Packed, code: int, message: str | None) -> None:
+        size, now_ms = len(packed.data), self._scheduler.now_ms
+        if code in TOO_LARGE and packed.count > 1:
+            # The limit is learned from refusals, because it applies after the broker has
+            # compressed a batch in its own way, and not every user may read it.
+            self._bytes_max = min(self._bytes_max, size) // 2
+            return
+        if code in TOO_LARGE:
+            raise Stopped(
+                f"the record at offset {packed.after - 1} needs {size:,} bytes, which is more than"
+                " the target allows",
+                f"raise max.message.bytes of the topic in the target; then {AGAIN}",
+            )
+        if self._failing_since_ms is None:
+            self._failing_since_ms = now_ms
+        is_late = self.target.gives_up and now_ms - self._failing_since_ms > GIVE_UP_MS
+        if is_late or code not in TEMPORARY | OVERTAKEN:
+            raise Stopped(
+                f"the target refuses the records from offset {pairs.source} on with"
+                f" {error_name(code)}{f': {message}' if message else ''}",
+                AGAIN,
+            )
+        self.is_certain = False
+        if code in TEMPORARY:
+            self._in_doubt = (pairs.target + packed.count, packed.count, size)
+
+    def _save_if_due(self) -> Work[None]:
+        assert self.pairs is not None
+        age_ms = self._scheduler.now_ms - self._saved_ms
+        if age_ms >= RENEW_MS:
+            self._saved = (-1, -1)
+        if age_ms >= SAVE_MS or self.pairs.target - self._saved[1] >= SAVE_RECORDS:
+            yield from self._save()
+
+    def _save(self) -> Work[None]:
+        pairs = self.pairs
+        assert pairs is not None
+        if self._saved != (last := (pairs.source, pairs.target)):
+            yield self.target.ask(SAVE, self.tp, (pairs.target, pairs.text()))
+            self._saved, self._saved_ms = last, self._scheduler.now_ms

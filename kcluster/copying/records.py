@@ -1,0 +1,277 @@
+"""Copies the records of topics that exist on both sides. All I/O happens in the caller's thread.
+
+RecordCopy --> Scheduler --> the work of each partition --> Link (source, target) --> Driver
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import selectors
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Self
+
+from kcluster.client.connect import Target
+from kcluster.client.driver import LOGGER, STEP_MS_MAX, Driver
+from kcluster.copying.beginning import begin
+from kcluster.copying.comparison import Comparison
+from kcluster.copying.link import PATIENCE, Link
+from kcluster.copying.partition import PartitionCopy
+from kcluster.copying.task import Finding, Progress, TopicTask
+from kcluster.copying.translation import translate
+from kcluster.copying.work import Call, Scheduler, Stopped, Work
+from kcluster.errors import UsageError
+from kcluster.model import TopicPartition
+
+FINISH_MS: Final = 10_000
+"""How long `finish` waits. What it leaves unsaved, the next run finds in the target."""
+WARN_MS: Final = 5_000
+"""After this time without an answer, the reason is logged."""
+
+
+class RecordCopy:
+    def __init__(
+        self, source: Target, target: Target, tasks: Sequence[TopicTask], *, follows: bool
+    ) -> None:
+        """With `follows`, it copies new records until `finish`, and waits for brokers without a
+        limit."""
+        self._tasks, self._follows = tasks, follows
+        self._scheduler = Scheduler()
+        self._copies: dict[TopicPartition, PartitionCopy] = {}
+        self._lacking: dict[str, Finding] = {}
+        """Topics of which one side lacks partitions."""
+        self._starting: Call | None = None
+        self._runs: list[Call] = []
+        self._is_finished = False
+        self._drivers: list[tuple[Link, Driver]] = []
+        self._warnings: dict[Link, str] = {}
+        with contextlib.ExitStack() as stack:
+            self._selector = stack.enter_context(selectors.DefaultSelector())
+            for name, cluster in (("the source", source), ("the target", target)):
+                transport = stack.enter_context(contextlib.closing(cluster.reach()))
+                link = Link(name, transport.brokers(), gives_up=not follows)
+                self._drivers.append((link, Driver(link, transport, logs_waits=False)))
+                self._selector.register(transport.fileno(), selectors.EVENT_READ)
+            self._stack = stack.pop_all()
+        self._source, self._target = (link for link, _ in self._drivers)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    # --- what it reports
+
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether each partition is stopped, or has reached the end that it had at the start; with
+        `follows`, the end that it had a moment ago."""
+        has_started = self._starting is not None and self._starting.is_done
+        return has_started and all(each.is_caught_up for each in self._copies.values())
+
+    @property
+    def stopped(self) -> list[Finding]:
+        """The partitions that cannot go on."""
+        stopped = [each.stopped for each in self._copies.values() if each.stopped]
+        return [*stopped, *self._lacking.values()]
+
+    @property
+    def gaps(self) -> list[Finding]:
+        """What the source has deleted before it was copied, in this run or an earlier one."""
+        return [
+            Finding(
+                tp,
+                f"the source deleted {each.pairs.overtaken:,} offsets before they were copied",
+                "raise retention.ms and retention.bytes of the topic in the source",
+            )
+            for tp, each in self._copies.items()
+            if each.pairs is not None and each.pairs.overtaken
+        ]
+
+    @property
+    def open_transactions(self) -> list[Finding]:
+        """The partitions whose copy ends early, because a transaction was open at the start."""
+        return [
+            Finding(
+                tp,
+                f"the copy ends before offset {each.end}, where a transaction is still open",
+                "the same command copies the rest when the transaction has ended",
+            )
+            for tp, each in self._copies.items()
+            if each.has_open_transaction and not self._follows
+        ]
+
+    # --- what it does
+
+    def foreign(self) -> list[Finding]:
+        """The partitions of the target with records that this copy has not written. Only reads."""
+        self._wait(self._look())
+        copies = [
+            self._new_copy(task, index)
+            for task in self._tasks
+            for index in range(self._target.partitions(task.name))
+        ]
+        self._wait(self._scheduler.together([each.guarded(each.check()) for each in copies]))
+        return [each.stopped for each in copies if each.stopped]
+
+    def step(self, timeout_ms: int = STEP_MS_MAX) -> Progress:
+        """Copy for about this time, or until the copy has caught up."""
+        if self._starting is None:
+            self._starting = self._scheduler.start(self._add_partitions())
+        until_ms, was_caught_up = self._now_ms() + timeout_ms, self._follows and self.is_caught_up
+        self._turn(0)
+        while (left_ms := until_ms - self._now_ms()) > 0 and (
+            was_caught_up or not self.is_caught_up
+        ):
+            self._turn(left_ms)
+        _result(self._starting)
+        copies = self._copies.values()
+        begun = [(each.pairs, each.end) for each in copies if each.pairs is not None]
+        return Progress(
+            sum(each.records for each in copies),
+            sum(each.bytes for each in copies),
+            sum(pairs.source - pairs.sources[0] for pairs, _ in begun),
+            sum(max(end, pairs.source) - pairs.sources[0] for pairs, end in begun),
+        )
+
+    def refresh(self) -> None:
+        """Have the next steps copy the partitions that were added on both sides."""
+        if self._starting is not None and self._starting.is_done:
+            self._starting = self._scheduler.start(self._add_partitions())
+
+    def finish(self) -> None:
+        """Stop reading, wait for the batches that are on their way, and save the pairs."""
+        self._is_finished = self._source.gives_up = self._target.gives_up = True
+        for each in self._copies.values():
+            each.is_ending = True
+        until_ms = self._now_ms() + FINISH_MS
+        while not all(run.is_done for run in self._runs) and self._now_ms() < until_ms:
+            self._turn(STEP_MS_MAX)
+
+    def translate(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+        """For offsets of the source, the target's offsets of the first copied records at or after
+        them. An offset that the copy has not reached is left out, except after `finish` in a
+        partition that was copied to its end: it then gives the end of the target."""
+        found: dict[TopicPartition, int] = {}
+
+        def one(copy: PartitionCopy, offset: int) -> Work[None]:
+            if self._is_finished and copy.pairs and copy.is_caught_up and not copy.stopped:
+                offset = min(offset, copy.pairs.source)
+            with contextlib.suppress(Stopped):
+                if (new := (yield from translate(copy, offset))) is not None:
+                    found[copy.tp] = new
+
+        works = [one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies]
+        self._wait(self._scheduler.together(list(map(self._scheduler.in_turn, works))))
+        return found
+
+    def compare(self, on_progress: Callable[[Progress], object] = lambda _: None) -> list[Finding]:
+        """After `finish`: the first difference of each partition that is not stopped."""
+        comparisons = {
+            tp: Comparison(each)
+            for tp, each in self._copies.items()
+            if each.pairs is not None and not each.stopped
+        }
+        scheduler, total = self._scheduler, sum(each.total for each in comparisons.values())
+        calls = {
+            tp: scheduler.start(scheduler.in_turn(one.run())) for tp, one in comparisons.items()
+        }
+        for call in calls.values():
+            while not call.is_done:
+                self._turn(STEP_MS_MAX)
+                on_progress(Progress(0, 0, sum(each.done for each in comparisons.values()), total))
+        return [
+            Finding(tp, call.result.text, call.result.hint)
+            for tp, call in calls.items()
+            if call.result is not None
+        ]
+
+    # --- topics
+
+    def _new_copy(self, task: TopicTask, index: int) -> PartitionCopy:
+        return PartitionCopy(self._scheduler, self._source, self._target, task, index)
+
+    def _look(self) -> Work[None]:
+        names = [task.name for task in self._tasks]
+        yield from self._scheduler.together([self._source.look(names), self._target.look(names)])
+
+    def _add_partitions(self) -> Work[None]:
+        source, target, scheduler = self._source, self._target, self._scheduler
+        until_ms = scheduler.now_ms + PATIENCE.topic_ms
+        yield from self._look()
+        # Brokers learn of new topics and partitions a moment after they were created.
+        while scheduler.now_ms < until_ms and any(
+            target.partitions(task.name) < source.partitions(task.name)
+            for task in self._tasks
+            if task.name not in self._lacking
+        ):
+            yield scheduler.pause()
+            yield from self._look()
+        whole = [self._add_topic(task) for task in self._tasks if task.selection.last is None]
+        yield from scheduler.together(whole)
+        for task in self._tasks:
+            if task.selection.last is not None:  # One at a time, because each needs memory.
+                yield from self._add_topic(task)
+
+    def _add_topic(self, task: TopicTask) -> Work[None]:
+        wanted, there = self._source.partitions(task.name), self._target.partitions(task.name)
+        known = 0
+        while TopicPartition(task.name, known) in self._copies:
+            known += 1
+        self._lacking.pop(task.name, None)
+        if not (wanted or known):
+            text = "the source does not have the topic, or hides it from this user"
+            self._lacking[task.name] = Finding(TopicPartition(task.name, 0), text)
+        elif max(there, known) < wanted:
+            text = f"the topic has {wanted} partitions in the source, and {there} in the target"
+            self._lacking[task.name] = Finding(TopicPartition(task.name, there), text)
+        new = [self._new_copy(task, index) for index in range(known, min(wanted, there))]
+        if not new or self._is_finished:
+            return
+        self._copies.update((each.tp, each) for each in new)
+        try:
+            yield from begin(self._scheduler, new, self._copies[TopicPartition(task.name, 0)])
+        except Stopped as stopped:
+            for each in new:
+                each.stopped = each.stopped or Finding(each.tp, stopped.text, stopped.hint)
+        self._runs += [
+            self._scheduler.start(each.run(follows=self._follows))
+            for each in new
+            if not each.stopped
+        ]
+
+    # --- I/O
+
+    def _now_ms(self) -> int:
+        return self._drivers[0][1].now_ms()
+
+    def _wait(self, work: Work[Any]) -> None:
+        call = self._scheduler.start(work)
+        while not call.is_done:
+            self._turn(STEP_MS_MAX)
+        _result(call)
+
+    def _turn(self, timeout_ms: int) -> None:
+        """Wait until one of the clusters answers or something is due, and do what follows."""
+        is_busy = False
+        for link, driver in self._drivers:
+            is_busy |= driver.step(0)
+            self._warn(link)
+        now_ms = self._now_ms()
+        deadlines = [each.next_deadline() for each in (self._scheduler, self._source, self._target)]
+        wait_ms = min([timeout_ms, *(each - now_ms for each in deadlines if each is not None)])
+        if not is_busy and wait_ms > 0:
+            self._selector.select(min(wait_ms, STEP_MS_MAX) / 1000)
+        self._scheduler.tick(self._now_ms())
+
+    def _warn(self, link: Link) -> None:
+        why = link.trouble(WARN_MS)
+        if why and not self._warnings.get(link):
+            logging.getLogger(LOGGER).warning("still waiting for %s: %s", link.name, why)
+        self._warnings[link] = why
+
+
+def _result(call: Call) -> None:
+    if isinstance(call.result, Stopped):
+        raise UsageError("the copy cannot go on", call.result.text, call.result.hint)
