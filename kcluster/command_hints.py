@@ -21,8 +21,8 @@ COMMANDS = (
     "kill-broker", "start-broker", "stop-broker", "restart-broker", "pause-broker",
     "resume-broker", "add-broker", "remove-broker", "fault", "heal", "reassign", "restart",
     "elect-leaders", "topic", "produce", "consume", "group", "groups", "transaction", "schema",
-    "user", "quota", "acl", "cert", "snapshot", "clock", "load", "chaos", "bench", "sim", "config",
-    "completion",
+    "user", "quota", "acl", "cert", "copy", "snapshot", "clock", "load", "chaos", "bench", "sim",
+    "config", "completion",
 )  # fmt: skip
 """All commands, in the order of `--help`. They also tell a command line from a sentence such as
 "kcluster has no TLS"."""

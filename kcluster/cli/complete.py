@@ -111,7 +111,11 @@ def _values(param: Any, path: list[str], before: Sequence[str], current: str) ->
         return
     metavar = (param.metavar or "").strip("[].")
     words = metavar.split("|")
-    if param.name == "cluster" or (param.name == "confirm" and path == ["purge"]):
+    if (
+        param.name == "cluster"
+        or "CLUSTER" in words
+        or (param.name == "confirm" and path == ["purge"])
+    ):
         yield from _clusters()
         return
     if metavar == "SNAPSHOT" and path != ["snapshot", "save"]:

@@ -157,6 +157,39 @@ def saved_target(name: str) -> Target | None:
     return None if saved is None else _target(name, saved.bootstrap, _saved_values(name))
 
 
+def side(
+    name: str | None, file: str | None, url: str | None, option: str
+) -> tuple[Target, RegistryClient | None]:
+    """One of the two clusters of `copy`, and its schema registry. `name` is a local name, a saved
+    name or addresses; None for the addresses in the properties `file`. `url` is that of a registry,
+    and `option` the one that gives `name`."""
+    from kcluster.cli.registry_login import named
+    from kcluster.client import properties
+    from kcluster.client.connect import Target
+    from kcluster.registry.client import local_registry
+    from kcluster.supervisor_client.saved import read_saved
+
+    is_address = name is None or ":" in name
+    saved = None if is_address else read_saved(str(name))
+    address = saved.bootstrap if saved else name if is_address else None
+    values = _saved_values(str(name)) if saved and not file else {}
+    file = file or values.get("client_config")
+    settings = _settings(file) if file else {}
+    if name is None and not (address := settings.get(properties.BOOTSTRAP)):
+        why = "the command does not know to which Kafka it has to connect"
+        raise UsageError(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT", EXIT_USAGE)
+    if file:
+        to = Target(address, None if address else name, properties.security(settings, file))
+    else:
+        to = _target(str(name), address, values)
+    given = _saved_values(str(name), of_registry=True) if saved else {}
+    given = {"registry": url} if url else given
+    own = settings.get("schema.registry.url", "").strip()
+    if "registry" in given or own:
+        return to, named(given, own, settings, file or "")
+    return to, None if address else local_registry(str(name))
+
+
 def _save(name: str, cluster: str, to: Target, url: str | None) -> None:
     """Save the address and the options under a name, if they let us connect."""
     import msgspec

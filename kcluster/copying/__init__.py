@@ -3,6 +3,11 @@
 task        what is copied of each topic, and how far it has come
 
 The whole copy
+run         the plan, and the order of the steps: begin here
+request     the two clusters, and the options
+topics      creates and alters the topics of the target; `settings` chooses their settings
+groups      the committed offsets of consumer groups
+rights      ACLs, and the users that the target lacks
 
 Records
     records     `RecordCopy` copies, translates and compares the records of all topics: begin here

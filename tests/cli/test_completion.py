@@ -79,6 +79,8 @@ CASES: list[tuple[list[str], list[str]]] = [  # words on the command line, candi
     (["why", "group", ":"], ["billing"]),
     (["why", "or"], ["orders-0", "orders-1"]),
     (["heal", "a"], ["all"]),
+    (["copy", "--from", "o"], ["other"]),
+    (["copy", "--to", "other", "or"], ["orders"]),
     (["no-such-command", ""], []),
     (["status", "-c", "../etc", "-o", "j"], ["json"]),
     (["kill-broker", "-c", "../etc", ""], []),

@@ -1,0 +1,160 @@
+"""Prints the plan, the progress and the result of `kcluster copy`."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, Self
+
+from kcluster.cli import output
+from kcluster.copying.request import Request
+from kcluster.copying.run import Plan, Problem, Result, Watcher
+from kcluster.copying.task import Progress
+from kcluster.errors import UsageError
+from kcluster.model import counted, printable
+
+LIVE_S: Final = 0.25
+LOGGED_S: Final = 5.0
+"""How often the progress is printed on a terminal, and elsewhere."""
+
+NAMED_MAX: Final = 8
+"""A line names at most so many topics or groups."""
+
+
+def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
+    only = f", only {request.label}" if request.label else ""
+    output.data(printable(f"{counted(len(plan.topics), 'topic')} from {source} to {target}{only}"))
+    rows = [
+        [
+            each.name,
+            "exists" if each.partitions_before else "new",
+            each.partitions,
+            each.replicas if each.replicas > 0 else None,
+            f"{each.offsets:,}",
+            " ".join(f"{name}={value}" for name, value in each.settings.items()) or None,
+        ]
+        for each in plan.topics
+    ]
+    if rows:
+        columns = ["TOPIC", "IN TARGET", "PARTITIONS", "REPLICAS", "OFFSETS", "SETTINGS"]
+        output.table(columns, rows, numbers=columns[2:5], is_whole=True)
+    lines = [*plan.schemas, *plan.masks]
+    if not any(each.subject == "groups" for each in plan.notes):
+        none = "this user sees none that has offsets in these topics"
+        lines.append(f"Groups: {_some(plan.groups) or none}.")
+    if plan.acls is not None:
+        lines.append(f"ACLs: all {plan.acls:,} of the source.")
+    for line in lines:
+        output.data(printable(line))
+    topics: dict[str, list[str]] = {}
+    for each in plan.topics:
+        for text in each.notes:
+            topics.setdefault(text, []).append(each.name)
+    _show("warning", [Problem(_some(names), text) for text, names in topics.items()])
+    _show("warning", [*plan.notes, *_users(plan)])
+    _show("wrong", plan.refusals)
+
+
+def refusal(plan: Plan) -> UsageError:
+    subjects = _some(list(dict.fromkeys(each.subject for each in plan.refusals)))
+    return UsageError("nothing was copied", printable(f"the plan refuses {subjects}"))
+
+
+def show_result(plan: Plan, result: Result) -> None:
+    copied = f"{counted(result.records, 'record')} ({output.size(result.bytes)}) copied in this run"
+    output.finding("ok" if result.is_complete else "warning", "records", copied)
+    if not result.is_complete:
+        return
+    if same := [each.name for each in result.groups if not each.note]:
+        _show("ok", [Problem("groups", f"go on at the same records: {_some(same)}")])
+    noted = [each for each in result.groups if each.note and not each.is_missing]
+    _show("warning", [Problem(f"group {each.name}", each.note) for each in noted])
+    if plan.acls and not any(each.subject == "ACLs" for each in result.differences):
+        output.finding("ok", "ACLs", f"{plan.acls:,} copied")
+    _show("warning", [*result.notes, *_users(plan)])
+    _show("wrong", result.differences)
+    if not result.differences:
+        partitions = counted(sum(each.partitions for each in plan.topics), "partition")
+        output.finding("ok", "comparison", f"no difference in {partitions}")
+
+
+def _users(plan: Plan) -> list[Problem]:
+    text = "passwords cannot be read, so create these in the target: "
+    return [Problem("users", text + ", ".join(plan.users_to_create))][: len(plan.users_to_create)]
+
+
+def _show(verdict: str, problems: Iterable[Problem]) -> None:
+    for each in problems:
+        output.finding(verdict, printable(each.subject), printable(each.text), each.hint)
+
+
+def _some(names: Sequence[str]) -> str:
+    more = f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
+    return ", ".join(names[:NAMED_MAX]) + more
+
+
+class Meter(Watcher):
+    """Prints progress and rate on standard error."""
+
+    def __init__(self, is_interrupted: Callable[[], bool], follows: bool) -> None:
+        self._is_interrupted, self._follows = is_interrupted, follows
+        self._is_ending = False
+        self._is_terminal = sys.stderr.isatty()
+        self._every_s = LIVE_S if self._is_terminal else LOGGED_S
+        self._shown_at = time.monotonic()
+        self._began = self._shown_at
+        self._shown = Progress(0, 0, 0, 0)
+        self._latest, self._latest_at = self._shown, self._began
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._erase()
+        if self._latest.records and not self._follows:
+            took_s = self._latest_at - self._began
+            rate = _rate(self._latest, Progress(0, 0, 0, 0), took_s)
+            output.note(f"the records took {output.duration(1000 * took_s)}: {rate}")
+
+    def copied(self, progress: Progress) -> None:
+        now = time.monotonic()
+        self._latest, self._latest_at = progress, now
+        if now - self._shown_at >= self._every_s and (self._is_terminal or progress != self._shown):
+            rate = _rate(progress, self._shown, now - self._shown_at)
+            copied = f"{counted(progress.records, 'record')}, {output.size(progress.bytes)}"
+            self._print(f"{_percent(progress)} copied: {copied}, {rate}")
+            self._shown = progress
+
+    def compared(self, progress: Progress) -> None:
+        if time.monotonic() - self._shown_at >= self._every_s:
+            self._print(f"{_percent(progress)} compared")
+
+    def note(self, problem: Problem) -> None:
+        self._erase()
+        output.note(printable(f"{problem.subject}: {problem.text}"))
+
+    def wants_end(self) -> bool:
+        if self._is_interrupted() and not self._is_ending:
+            self._is_ending = True
+            self._erase()
+            output.note("ending the copy; another Ctrl-C stops it at once")
+        return self._is_ending
+
+    def _print(self, text: str) -> None:
+        self._shown_at = time.monotonic()
+        (output.live if self._is_terminal else output.note)(text)
+
+    def _erase(self) -> None:
+        if self._is_terminal:
+            output.live("")
+
+
+def _percent(progress: Progress) -> str:
+    total = progress.offsets_total
+    return f"{100 * progress.offsets_done // total if total else 100}%"
+
+
+def _rate(now: Progress, before: Progress, seconds: float) -> str:
+    records, size = now.records - before.records, now.bytes - before.bytes
+    return f"{records / seconds:,.0f} records/s, {output.size(int(size / seconds))}/s"

@@ -1,0 +1,63 @@
+"""What the user asks of a copy: its two clusters, and its options."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from kcluster.client.admin import Admin
+from kcluster.client.connect import Target
+from kcluster.copying.task import Selection
+from kcluster.registry.client import RegistryClient
+
+
+@dataclass(frozen=True, slots=True)
+class Side:
+    """The source or the target of a copy."""
+
+    name: str
+    """What messages call the cluster."""
+    brokers: Target
+    registry: RegistryClient | None = None
+    options: str = ""
+    """The options with which other commands reach this cluster, such as "-c prod". A hint always
+    has them, because the cluster of a command without them may be the source."""
+
+    def admin(self) -> Admin:
+        to = self.brokers
+        return Admin(to.where, cluster=to.cluster, user=to.user, security=to.security)
+
+    def hint(self, command: str) -> str:
+        """A command for this cluster, such as "topic ls"; "" if the options are not known."""
+        return f"kcluster {command} {self.options}" if self.options else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    topics: Sequence[str] = ()
+    """Without any, all topics except internal ones."""
+    selection: Selection = field(default_factory=Selection)
+    since: str = ""
+    """The time as it was given, such as 1h. Unlike `Selection.since_ms`, it is the same when a copy
+    goes on after an interruption."""
+    mask: Path | None = None
+    replicas: int | None = None
+    """Of the topics that are created; None for as many as in the source."""
+    settings: Mapping[str, str] = field(default_factory=dict)
+    """The topics of the target get these in place of the values of the source."""
+    has_acls: bool = False
+    follows: bool = False
+
+    @property
+    def is_partial(self) -> bool:
+        return self.selection != Selection()
+
+    @property
+    def label(self) -> str:
+        """The options that select records, the same for all orders in which they can be given."""
+        chosen = self.selection
+        given = {"last": chosen.last, "since": self.since or chosen.since_ms}
+        words = [f"--{name} {value}" for name, value in given.items() if value is not None]
+        words += [f"--key {key.decode(errors='backslashreplace')}" for key in sorted(chosen.keys)]
+        return " ".join(words + ([f"--sample {chosen.sample * 100:g}%"] if chosen.sample else []))

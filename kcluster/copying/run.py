@@ -1,0 +1,396 @@
+"""A whole copy, without a terminal.
+
+    source, target = Side("prod", Target("prod:9092")), Side("dev", Target(cluster="dev"))
+    with Copy(source, target, Request(["orders"])) as copy:
+        print(copy.plan)            # nothing has been written so far
+        result = copy.carry_out()
+
+The order is: schemas, topics without retention, records, comparison, offsets of groups, the real
+settings of the topics, ACLs. Each step can be repeated, so the same request goes on after an
+interruption.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import difflib
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, Self
+
+import msgspec
+
+from kcluster import clock
+from kcluster.client_core.results import Topic
+from kcluster.copying import groups, rights
+from kcluster.copying.groups import GroupResult
+from kcluster.copying.masks import Masks
+from kcluster.copying.records import RecordCopy
+from kcluster.copying.request import Request, Side
+from kcluster.copying.schemas import SchemaCopy
+from kcluster.copying.task import Finding, Progress, TopicTask
+from kcluster.copying.topics import TopicPlan, Topics, final_options, is_internal
+from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, ApiError, UsageError
+from kcluster.model import counted, printable
+from kcluster.wire.messages.create_acls import AclCreation
+
+STEP_MS: Final = 200
+
+LOOK_AGAIN_S: Final = 5.0
+"""How often a copy that follows looks for new topics, partitions, schemas and group offsets."""
+
+
+class Problem(msgspec.Struct, frozen=True):
+    subject: str
+    """A topic, a partition, a group, "schemas" or "ACLs"."""
+    text: str
+    hint: str = ""
+
+
+class Plan(msgspec.Struct):
+    topics: list[TopicPlan] = []
+    groups: list[str] = []
+    schemas: list[str] = []
+    masks: list[str] = []
+    """`schemas` and `masks` are sentences."""
+    acls: int | None = None
+    """None if no ACLs are copied."""
+    users_to_create: list[str] = []
+    notes: list[Problem] = []
+    """What is left out, apart from the notes of the topics."""
+    refusals: list[Problem] = []
+    """With any of these, nothing is written."""
+
+
+class Result(msgspec.Struct):
+    is_complete: bool = False
+    """False if the copy was interrupted."""
+    records: int = 0
+    bytes: int = 0
+    """Both count what this run has written."""
+    groups: list[GroupResult] = []
+    notes: list[Problem] = []
+    differences: list[Problem] = []
+
+
+class Watcher:
+    """Is told how a copy goes on, and can end it. A subclass overrides what it needs."""
+
+    def copied(self, progress: Progress) -> None:
+        """Called several times a second."""
+
+    def compared(self, progress: Progress) -> None:
+        """The same during the comparison."""
+
+    def note(self, problem: Problem) -> None:
+        """Something has happened that should be known before the end."""
+
+    def wants_end(self) -> bool:
+        """Once this is true, a copy that follows and has caught up completes. Any other copy saves
+        its position and returns."""
+        return False
+
+
+class Copy:
+    """The constructor only reads, and makes the `plan`. Both it and `carry_out` raise UsageError
+    when a cluster cannot be reached or refuses a request."""
+
+    def __init__(self, source: Side, target: Side, request: Request) -> None:
+        self._from, self._to, self._request = source, target, request
+        self.plan = Plan()
+        self._result = Result()
+        self._watcher = Watcher()
+        self._told: set[Problem] = set()
+        self._acls: list[AclCreation] = []
+        self._masks = None if request.mask is None else Masks(request.mask, source.registry)
+        with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
+            self._source = stack.enter_context(source.admin())
+            self._target = stack.enter_context(target.admin())
+            self._topics = Topics(self._source, self._target, request)
+            self._make_plan()
+            self._stack = stack.pop_all()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    # --- the plan
+
+    def _make_plan(self) -> None:
+        plan, here = self.plan, self._source.topics(internal=True)
+        there = {each.name: each for each in self._target.topics()}
+        self._refuse_same_cluster(here, there)
+        plan.topics, plan.refusals = self._plan_topics(self._chosen(here), there)
+        self._schemas = self._plan_schemas()
+        if self._schemas is not None:
+            plan.schemas = self._schemas.lines()
+            plan.refusals += [Problem("schemas", text) for text in self._schemas.conflicts]
+        if self._masks is not None:
+            plan.masks = self._masks.lines()
+        if self._request.is_partial:
+            text = "not copied with a part of the records, so programs can read all of that part"
+            plan.notes.append(Problem("groups", text))
+        else:
+            plan.groups = list(self._read_groups(plan.notes.append))
+        if self._request.has_acls:
+            self._plan_acls()
+
+    def _refuse_same_cluster(self, here: list[Topic], there: dict[str, Topic]) -> None:
+        # The id alone does not tell, because container images give all their clusters the same one.
+        one, other = self._source.cluster(), self._target.cluster()
+        shares_broker = not set(one.brokers).isdisjoint(other.brokers)
+        shares_topic = not {each.id for each in here}.isdisjoint(x.id for x in there.values())
+        if one.id == other.id and (shares_broker or shares_topic):
+            raise UsageError(
+                f"{self._from.name} and {self._to.name} are the same cluster",
+                f"both have the cluster id {one.id}, and a copy never writes to its source",
+                "kcluster ls",
+                EXIT_USAGE,
+            )
+
+    def _chosen(self, here: list[Topic]) -> list[Topic]:
+        names = list(dict.fromkeys(self._request.topics))
+        if not names:
+            if left := [each.name for each in here if is_internal(each) and each.name[0] != "_"]:
+                text = f"left out as internal, unless they are named: {', '.join(left)}"
+                self.plan.notes.append(Problem("topics", text))
+            return [each for each in here if not is_internal(each)]
+        known = {each.name: each for each in here}
+        for name in names:
+            if name not in known:
+                near = ", ".join(difflib.get_close_matches(name, known))
+                raise UsageError(
+                    printable(f"{self._from.name} has no topic {name} that this user may read"),
+                    f"similar names: {near}" if near else "",
+                    self._from.hint("topic ls"),
+                    EXIT_UNKNOWN,
+                )
+            if known[name].is_internal or name == "_schemas":
+                why = "each cluster writes its own; groups and schemas are copied without it"
+                raise UsageError(f"topic {name} cannot be copied", why, "", EXIT_USAGE)
+        return [known[name] for name in names]
+
+    def _plan_topics(
+        self, topics: list[Topic], there: dict[str, Topic]
+    ) -> tuple[list[TopicPlan], list[Problem]]:
+        """The plans of these topics, and why some of them cannot be copied."""
+        plans = [self._topics.plan(each, there.get(each.name)) for each in topics]
+        reasons = {each.name: each.refusal for each in plans if each.refusal}
+        refusals = [Problem(name, text) for name, text in reasons.items()]
+        with self._records([each for each in plans if not each.refusal]) as records:
+            foreign = records.foreign()
+        for each in foreign:
+            if each.tp.topic not in reasons:
+                reasons[each.tp.topic] = each.text
+                hint = self._to.hint(f"topic delete {each.tp.topic}")
+                refusals.append(Problem(str(each.tp), each.text, hint))
+        return plans, refusals
+
+    def _plan_schemas(self) -> SchemaCopy | None:
+        one, other = self._from.registry, self._to.registry
+        if one is not None and other is not None and one.url != other.url:
+            return SchemaCopy(one, other, self._request.topics or None)
+        if one is not None and other is None:
+            text = "not copied, since the target has no registry; --to-registry URL names one"
+            self.plan.notes.append(Problem("schemas", text))
+        elif one is None and other is not None:
+            text = "not copied, since the source has no registry; --from-registry URL names one"
+            self.plan.notes.append(Problem("schemas", text))
+        return None
+
+    def _plan_acls(self) -> None:
+        side = "source"
+        try:
+            self._acls = rights.read(self._source)
+            side = "target"
+            rights.read(self._target)
+            self.plan.acls = len(self._acls)
+        except ApiError as error:
+            text = f"not copied, since the {side} does not show its ACLs: {error}"
+            self.plan.notes.append(Problem("ACLs", text))
+        self.plan.users_to_create = rights.missing_users(self._source, self._target, self._acls)
+
+    def _read_groups(self, note: Callable[[Problem], None]) -> dict[str, groups.Offsets]:
+        try:
+            return groups.read(self._source, {each.name for each in self.plan.topics})
+        except ApiError as error:
+            if not error.code.name.endswith("AUTHORIZATION_FAILED"):
+                raise
+            note(Problem("groups", f"not copied, since this user may not read them: {error}"))
+            return {}
+
+    def _records(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopy:
+        masks, request = self._masks, self._request
+        tasks = [
+            TopicTask(
+                each.name,
+                request.selection,
+                masks.for_topic(each.name) if masks else None,
+                f"{request.label} {masks.label(each.name) if masks else ''}".strip(),
+            )
+            for each in plans
+        ]
+        return RecordCopy(self._from.brokers, self._to.brokers, tasks, follows=follows)
+
+    # --- the copy
+
+    def carry_out(self, watcher: Watcher | None = None) -> Result:
+        """Write what the plan says. Raises UsageError if it has refusals."""
+        if self.plan.refusals:
+            first = self.plan.refusals[0]
+            raise UsageError("nothing was copied", f"{first.subject}: {first.text}", first.hint)
+        self._watcher = watcher or self._watcher
+        with _explained("the copy has stopped; the same command goes on with it"):
+            if self._schemas is not None:
+                self._schemas.carry_out()
+            for each in self.plan.topics:
+                self._topics.open(each)
+            if not self._request.follows or self._follow():
+                self._complete()
+        return self._result
+
+    def _follow(self) -> bool:
+        """Copy until the watcher wants the end. Returns whether the copy had caught up by then."""
+        has_caught_up, due = False, 0.0
+        while not self._watcher.wants_end():
+            with self._records(self.plan.topics, follows=True) as records:
+                for _ in self._steps(records):
+                    if records.is_caught_up and not has_caught_up:
+                        has_caught_up, due = True, 0.0
+                        self._write_acls()
+                        self._tell(Problem("records", "all are copied, and new ones follow"))
+                    if self._watcher.wants_end():
+                        break
+                    if clock.monotonic() >= due:
+                        has_new_topics = self._look_again(records)
+                        due = clock.monotonic() + LOOK_AGAIN_S
+                        if has_new_topics:
+                            break
+                records.finish()
+        return has_caught_up
+
+    def _look_again(self, records: RecordCopy) -> bool:
+        """Copy what is new apart from records. Returns whether the plan has got more topics."""
+        count = len(self.plan.topics)
+        try:
+            self._add_new()
+            records.refresh()
+            self._write_groups(records)
+        except (ApiError, UsageError) as error:
+            self._watcher.note(Problem("follow", f"{error}; this is tried again"))
+        return len(self.plan.topics) > count
+
+    def _add_new(self) -> None:
+        """Give the target the schemas, partitions and topics that the source has got."""
+        if self._schemas is not None:
+            self._schemas.carry_out()
+        planned = {each.name: each for each in self.plan.topics}
+        for topic in self._source.topics():
+            plan = planned.get(topic.name)
+            if plan is not None and len(topic.partitions) > plan.partitions:
+                self._topics.grow(plan, len(topic.partitions))
+                self._tell(Problem(plan.name, f"it has {counted(plan.partitions, 'partition')}"))
+            elif plan is None and not (self._request.topics or is_internal(topic)):
+                self._add_topic(topic)
+
+    def _add_topic(self, topic: Topic) -> None:
+        there = {each.name: each for each in self._target.topics()}
+        [plan], refusals = self._plan_topics([topic], there)
+        for each in refusals:
+            self._differs(each)
+        if not refusals:
+            self._topics.open(plan)
+            self.plan.topics.append(plan)
+            for text in ("this new topic is copied, too", *plan.notes):
+                self._tell(Problem(plan.name, text))
+
+    def _complete(self) -> None:
+        """Copy up to the present ends, and do everything that comes after the records."""
+        result, follows = self._result, self._request.follows
+        if follows:
+            self._add_new()
+        with self._records(self.plan.topics) as records:
+            for _ in self._steps(records):
+                if records.is_caught_up or (self._watcher.wants_end() and not follows):
+                    break
+            is_caught_up = records.is_caught_up
+            records.finish()
+            if not is_caught_up:
+                return
+            if self._schemas is not None:
+                self._schemas.carry_out()  # records may name schemas that are newer than the plan
+            differences = records.compare(self._watcher.compared)
+            result.differences += map(_problem, (*records.stopped, *records.gaps, *differences))
+            result.notes += map(_problem, records.open_transactions)
+            self._write_groups(records)
+        result.differences += [
+            Problem(f"group {each.name}", each.note) for each in result.groups if each.is_missing
+        ]
+        self._close_topics()
+        self._write_acls()
+        if self._masks is not None:
+            result.notes += [
+                Problem("masks", f"{rule} has matched nothing") for rule in self._masks.unused()
+            ]
+        result.is_complete = True
+
+    def _steps(self, records: RecordCopy) -> Iterator[None]:
+        result = self._result
+        before = result.records, result.bytes
+        while True:
+            now = records.step(STEP_MS)
+            result.records, result.bytes = before[0] + now.records, before[1] + now.bytes
+            self._watcher.copied(
+                Progress(result.records, result.bytes, now.offsets_done, now.offsets_total)
+            )
+            for each in (*records.stopped, *records.gaps):
+                self._tell(_problem(each))
+            yield
+
+    def _write_groups(self, records: RecordCopy) -> None:
+        if not self._request.is_partial:
+            now = self._read_groups(self._tell)
+            self._result.groups = groups.write(self._target, records.translate, now)
+
+    def _close_topics(self) -> None:
+        """A topic with differences stays without retention: the target may have the only copy of
+        its records."""
+        subjects = {each.subject for each in self._result.differences}
+        for plan in self.plan.topics:
+            if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):
+                self._result.notes += [Problem(plan.name, x) for x in self._topics.close(plan)]
+            elif words := final_options(plan):
+                text = "it differs, so the target keeps it without retention and compaction"
+                hint = self._to.hint(f"topic alter {plan.name} {shlex.join(words)}")
+                self._result.notes.append(Problem(plan.name, text, hint))
+
+    def _write_acls(self) -> None:
+        if self.plan.acls is not None:
+            acls, self._acls = self._acls, []
+            for text in rights.write(self._target, acls):
+                self._differs(Problem("ACLs", text))
+
+    def _differs(self, problem: Problem) -> None:
+        if problem not in self._told:
+            self._result.differences.append(problem)
+        self._tell(problem)
+
+    def _tell(self, problem: Problem) -> None:
+        if problem not in self._told:
+            self._told.add(problem)
+            self._watcher.note(problem)
+
+
+def _problem(finding: Finding) -> Problem:
+    return Problem(str(finding.tp), finding.text, finding.hint)
+
+
+@contextlib.contextmanager
+def _explained(what: str) -> Iterator[None]:
+    try:
+        yield
+    except ApiError as error:
+        why = f"{error.code.name}: {error}" if str(error) != error.code.name else str(error)
+        raise UsageError(what, printable(why)) from None

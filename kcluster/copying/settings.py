@@ -1,0 +1,80 @@
+"""Decides which settings a topic of the target has during a copy, and which ones afterwards.
+
+Brokers count retention from the timestamps of records (Kafka's UnifiedLog), and refuse or replace
+timestamps (LogValidator). So a topic gets such settings only when its records have been compared.
+Both sets are derived from the source alone, so they are the same after an interruption.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from kcluster.client_core.results import Config
+
+Values = dict[str, str]
+
+UNLIMITED: Final = str(2**63 - 1)
+MAX_BYTES: Final = "max.message.bytes"
+MIN_ISR: Final = "min.insync.replicas"
+
+OPEN: Final = {
+    "cleanup.policy": "delete",
+    "retention.ms": "-1",
+    "retention.bytes": "-1",
+    "message.timestamp.type": "CreateTime",
+    "message.timestamp.before.max.ms": UNLIMITED,
+    "message.timestamp.after.max.ms": UNLIMITED,
+}
+"""With these values, a topic accepts and keeps every record as it is."""
+
+EFFECTIVE: Final = frozenset({
+    *OPEN, MAX_BYTES, "delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms",
+    "compression.type",
+})  # fmt: skip
+"""Programs depend on these settings. So they are also copied when the source topic has them from
+its brokers, and the target has another default."""
+
+OF_BROKERS: Final = frozenset(
+    {"leader.replication.throttled.replicas", "follower.replication.throttled.replicas"}
+)
+"""These name brokers of the source, so they are never copied."""
+
+
+def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) -> Values:
+    """The settings that a topic has after the copy. `defaults` are those of the target, as far as
+    they are known, and `given` those of the user."""
+    return {
+        each.name: each.value
+        for each in source
+        if each.value is not None and each.name not in OF_BROKERS
+        if each.source == "topic"
+        or (each.name in EFFECTIVE and each.value != defaults.get(each.name))
+    } | given
+
+
+def during(last: Values, present: Mapping[str, str], given: Values) -> Values:
+    """The settings that a topic has while it is copied. `last` is the result of `final`, and
+    `present` has the values that the topic has in the target, or would have by default."""
+    values = {name: value for name, value in last.items() if name not in OPEN}
+    # Kafka before 3.6 has this limit in place of the two in OPEN (KIP-937).
+    values.pop("message.timestamp.difference.max.ms", None)
+    # Old records may be larger than the source allows today.
+    if MAX_BYTES not in given and number(values, MAX_BYTES) < number(present, MAX_BYTES):
+        values.pop(MAX_BYTES, None)
+    return values | {name: value for name, value in OPEN.items() if present.get(name) != value}
+
+
+def number(values: Mapping[str, str], name: str) -> int:
+    """The value of a setting that is a count, a size or a time; -1 if there is none."""
+    text = values.get(name, "")
+    return int(text) if text.isdecimal() else -1
+
+
+def retention_ms(values: Mapping[str, str]) -> int:
+    """The age at which a topic with these settings deletes records; -1 if it never does."""
+    return number(values, "retention.ms") if deletes(values) else -1
+
+
+def deletes(values: Mapping[str, str]) -> bool:
+    return "delete" in values.get("cleanup.policy", "delete")

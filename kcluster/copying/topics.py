@@ -1,0 +1,303 @@
+"""Plans, creates and alters the topics of the target.
+
+Planning changes nothing: requests with `validate_only` show which defaults the target has, and
+which settings it refuses.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import time
+from collections.abc import Callable, Mapping
+from typing import Final, TypeVar
+
+import msgspec
+
+from kcluster.client.admin import Admin
+from kcluster.client_core import operations as ops
+from kcluster.client_core.admin import Operation, Pause
+from kcluster.client_core.results import Config, Topic
+from kcluster.copying import settings
+from kcluster.copying.request import Request
+from kcluster.copying.settings import MIN_ISR, Values
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicPartition, counted, time_text
+from kcluster.wire.messages import create_topics as ct
+from kcluster.wire.messages import incremental_alter_configs as ac
+
+PROBE: Final = "kcluster-copy-defaults"
+"""The name of a topic that is never created. Validating it shows the defaults of the target."""
+
+V = TypeVar("V")
+
+
+class TopicPlan(msgspec.Struct):
+    name: str
+    partitions: int
+    replicas: int
+    """In the target."""
+    partitions_before: int
+    """How many the topic has in the target before the copy; 0 if it has to be created."""
+    offsets: int = 0
+    """How many the source has. They are more than the records where a log has gaps or markers."""
+    settings_during: Values = {}
+    settings: Values = {}
+    """What the topic gets when the copy is complete."""
+    settings_reset: list[str] = []
+    """These get the target's defaults again when the copy is complete."""
+    notes: list[str] = []
+    refusal: str = ""
+    """Why the topic cannot be copied."""
+
+
+def is_internal(topic: Topic) -> bool:
+    """The topics that MirrorMaker 2 leaves out (DefaultTopicFilter), and that of a registry."""
+    name = topic.name
+    is_marked = name.startswith("__") or name.endswith((".internal", "-internal"))
+    return topic.is_internal or is_marked or name == "_schemas"
+
+
+def final_options(plan: TopicPlan) -> list[str]:
+    """The options of `kcluster topic alter` that give a topic the settings that come last."""
+    late = [f"{name}={value}" for name, value in plan.settings.items() if name in settings.OPEN]
+    words = [("-X", x) for x in late] + [("--delete-config", x) for x in plan.settings_reset]
+    return [word for pair in words for word in pair]
+
+
+class Topics:
+    def __init__(self, source: Admin, target: Admin, request: Request) -> None:
+        self._source, self._target, self._request = source, target, request
+        self._brokers = len(target.ids())
+
+    def plan(self, topic: Topic, there: Topic | None) -> TopicPlan:
+        """What a topic of the source needs. `there` is the topic with its name in the target."""
+        count, before = len(topic.partitions), len(there.partitions) if there else 0
+        plan = TopicPlan(topic.name, count, there.replication_factor if there else 0, before)
+        if before > count:
+            plan.refusal = (
+                f"it has {counted(before, 'partition')} in the target and {count:,} in the source,"
+                " so programs would write a key to another partition than its copied records"
+            )
+        elif 0 < before < count:
+            plan.notes.append(f"the target gets {count:,} partitions in place of {before:,}")
+        try:
+            defaults = self._defaults if there else self._plan_replicas(plan, topic)
+        except ApiError as error:
+            plan.refusal = f"the target does not create it: {_reason(error)}"
+            return plan
+        self._plan_records(plan, self._plan_settings(plan, defaults))
+        return plan
+
+    def _plan_replicas(self, plan: TopicPlan, topic: Topic) -> Values:
+        """Choose the replicas of a new topic. Returns the defaults of its settings."""
+        wanted = self._request.replicas or topic.replication_factor
+        plan.replicas = min(wanted, self._brokers)
+        if plan.replicas < wanted:
+            replicas, brokers = counted(plan.replicas, "replica"), counted(self._brokers, "broker")
+            plan.notes.append(f"{replicas} in place of {wanted}, since the target has {brokers}")
+        elif plan.replicas == 1 < self._brokers and not self._request.replicas:
+            more = min(3, self._brokers)
+            plan.notes.append(f"only 1 replica, as in the source; --replicas {more} gives more")
+        try:
+            return _values(self._validate_new(plan, {}))
+        except ApiError as error:
+            if error.code not in (ErrorCode.POLICY_VIOLATION, ErrorCode.INVALID_REPLICATION_FACTOR):
+                raise
+            refused, plan.replicas = counted(plan.replicas, "replica"), -1
+            result = self._validate_new(plan, {})
+            plan.replicas = result.replication_factor
+            plan.notes.append(f"the target refuses {refused}, and chooses: {_reason(error)}")
+            return _values(result)
+
+    @functools.cached_property
+    def _defaults(self) -> Values:
+        """The defaults of the target's topics; none if it does not tell them."""
+        with contextlib.suppress(ApiError):
+            return _values(self._validate_new(TopicPlan(PROBE, 1, -1, 0), {}))
+        return {}
+
+    def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
+        """Choose the settings. Returns the values that are in effect after the copy."""
+        given, source = dict(self._request.settings), _configs(self._source, plan.name)
+        there = _configs(self._target, plan.name) if plan.partitions_before else None
+        present = defaults | {each.name: each.value or "" for each in there or ()}
+        own = {each.name for each in there or () if each.source == "topic"}
+        # A value that the topic has in the target hides the default, unless it is ours.
+        hidden = {name for name in own if present[name] != settings.OPEN.get(name)}
+        last = settings.final(source or (), defaults | dict.fromkeys(hidden, ""), given)
+        least = settings.number(present | last, MIN_ISR)
+        if least > plan.replicas > 0:
+            last[MIN_ISR] = str(plan.replicas)
+            plan.notes.append(f"{MIN_ISR} is {plan.replicas} in place of {least}, as the replicas")
+        first = settings.during(last, present, given)
+        if source is None and plan.partitions_before:
+            first = {name: value for name, value in first.items() if name not in settings.OPEN}
+            plan.notes.append("this user may not read its settings, so the target keeps its own")
+        elif source is None:
+            plan.notes.append(
+                "this user may not read its settings, so the target keeps all records, and has its"
+                " defaults otherwise; -X KEY=VALUE gives settings"
+            )
+        first = {name: value for name, value in first.items() if value != present.get(name)}
+        plan.settings_during = self._accepted(plan, first)
+        plan.settings = self._accepted(plan, last)
+        if source is not None:
+            opened = own | plan.settings_during.keys()
+            plan.settings_reset = sorted((opened & settings.OPEN.keys()) - plan.settings.keys())
+        reset = {name: defaults.get(name, "its default") for name in plan.settings_reset}
+        after = present | plan.settings_during | reset | plan.settings
+        plan.notes += [
+            f"{name} changes from {present[name]} to {after[name]} in the target"
+            for name in sorted(own)
+            if present[name] != after[name]
+        ]
+        plan.notes = list(dict.fromkeys(plan.notes))
+        return after
+
+    def _accepted(self, plan: TopicPlan, values: Values) -> Values:
+        """Those of these settings that the target allows. The plan gets a note about the others."""
+        validate = self._validate_change if plan.partitions_before else self._validate_new
+        refused = _refused(values, lambda some: validate(plan, some))
+        for name, error in refused.items():
+            text = f"the target refuses {name}={values[name]}"
+            if name in self._request.settings and self._request.settings[name] == values[name]:
+                plan.refusal = f"{text}, which -X gives: {_reason(error)}"
+            else:
+                plan.notes.append(f"{text}, so it is left out: {_reason(error)}")
+        return {name: value for name, value in sorted(values.items()) if name not in refused}
+
+    def _plan_records(self, plan: TopicPlan, values: Values) -> None:
+        """Count the offsets, and warn of retention that deletes records after the copy."""
+        partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
+        ends = self._source.offsets(partitions)
+
+        def since(at: int) -> int:
+            found = self._source.offsets(partitions, at).items()
+            return sum(max(0, ends[tp].offset - x.offset) for tp, x in found if x.offset >= 0)
+
+        chosen, age_ms = self._request.selection, settings.retention_ms(values)
+        plan.offsets = since(ops.EARLIEST)
+        if age_ms < 0 or not plan.offsets:
+            return
+        selected = plan.offsets if chosen.since_ms is None else since(max(0, chosen.since_ms))
+        selected = min(selected, chosen.last or selected)
+        old = selected - since(max(0, int(time.time() * 1000) - age_ms))
+        retention, keep = f"the retention of {time_text(age_ms)}", "-X retention.ms=-1 keeps them"
+        if old > 0:
+            plan.notes.append(
+                f"up to {counted(old, 'record')} will be deleted right after the copy, as older"
+                f" than {retention}; {keep}"
+            )
+        elif self._request.is_partial:
+            plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
+
+    def _validate_new(self, plan: TopicPlan, values: Values) -> ct.CreatableTopicResult:
+        topic = ct.CreatableTopic(
+            name=plan.name,
+            num_partitions=plan.partitions,
+            replication_factor=plan.replicas,
+            configs=[ct.CreatableTopicConfig(name=key, value=each) for key, each in values.items()],
+        )
+        request = ct.CreateTopicsRequest(
+            topics=[topic], timeout_ms=ops.ORDER_MS, validate_only=True
+        )
+        response = self._target.do(ops.ordered(request, lambda each: [each.topics[0].error_code]))
+        result: ct.CreatableTopicResult = response.topics[0]
+        ops.refuse(result.error_code, result.error_message)
+        return result
+
+    def _validate_change(self, plan: TopicPlan, values: Values) -> None:
+        resource = ac.AlterConfigsResource(
+            resource_type=ops.TOPIC,
+            resource_name=plan.name,
+            configs=[
+                ac.AlterableConfig(name=key, config_operation=ops.SET, value=value)
+                for key, value in values.items()
+            ],
+        )
+        request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=True)
+        [result] = self._target.ask(request).responses
+        ops.refuse(result.error_code, result.error_message)
+
+    # --- writing
+
+    def open(self, plan: TopicPlan) -> None:
+        """Give the target a topic that takes and keeps all records."""
+        if not plan.partitions_before:
+            self._target.create_topic(
+                plan.name, plan.partitions, plan.replicas, plan.settings_during
+            )
+        elif plan.settings_during:
+            self._target.alter_configs(plan.name, plan.settings_during)
+        if 0 < plan.partitions_before < plan.partitions:
+            self._target.add_partitions(plan.name, plan.partitions)
+        self._target.do(_known(plan))
+
+    def grow(self, plan: TopicPlan, count: int) -> None:
+        """Give a topic the partitions that it has got in the source."""
+        if len(self._target.topics([plan.name])[0].partitions) < count:
+            self._target.add_partitions(plan.name, count)
+        plan.partitions = count
+        self._target.do(_known(plan))
+
+    def close(self, plan: TopicPlan) -> list[str]:
+        """Give a topic its final settings. Returns a sentence for each one that is refused."""
+
+        def alter(some: Mapping[str, str | None]) -> None:
+            changes = {name: value for name, value in some.items() if value is not None}
+            self._target.alter_configs(plan.name, changes, sorted(some.keys() - changes.keys()))
+
+        values: dict[str, str | None] = {**dict.fromkeys(plan.settings_reset), **plan.settings}
+        return [
+            f"the target refuses {name}={values[name] or 'its default'}: {_reason(error)}"
+            for name, error in _refused(values, alter).items()
+        ]
+
+
+def _refused(
+    values: Mapping[str, V], attempt: Callable[[dict[str, V]], object]
+) -> dict[str, ApiError]:
+    """Try settings together, and if that fails, one by one. Returns why each one is refused.
+
+    Each is tried with those that were accepted, since some values limit others."""
+    with contextlib.suppress(ApiError):
+        if values:
+            attempt(dict(values))
+        return {}
+    accepted: dict[str, V] = {}
+    refused = {}
+    for name, value in values.items():
+        try:
+            attempt({**accepted, name: value})
+            accepted[name] = value
+        except ApiError as error:
+            if error.code is ErrorCode.REQUEST_TIMED_OUT:
+                raise
+            refused[name] = error
+    return refused
+
+
+def _known(plan: TopicPlan) -> Operation[None]:
+    """Wait until the target names a leader for each partition of the topic."""
+    partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
+    while (yield from ops.led(partitions)) != partitions:
+        yield Pause(why=f"not all partitions of {plan.name} have a leader in the target")
+
+
+def _configs(admin: Admin, topic: str) -> list[Config] | None:
+    """None if this user may not read the settings of the topic."""
+    try:
+        return admin.configs(topic)
+    except ApiError as error:
+        if error.code is ErrorCode.REQUEST_TIMED_OUT:
+            raise
+        return None
+
+
+def _values(result: ct.CreatableTopicResult) -> Values:
+    return {each.name: each.value for each in result.configs or () if each.value is not None}
+
+
+def _reason(error: ApiError) -> str:
+    return str(error).rstrip(".")
