@@ -89,7 +89,7 @@ class Masks:
     def unused(self) -> list[str]:
         """The rules that have matched nothing, although their topics had records."""
         unused = [rule for rule in self._rules if rule.is_tried and not rule.is_used]
-        return [f"{rule} of [{printable(rule.topics)}] has matched nothing" for rule in unused]
+        return [f"{rule} of [{printable(rule.topics)}]" for rule in unused]
 
     def _rules_of(self, topic: str) -> list[_Rule]:
         """Of several rules for one field, the last one counts."""
@@ -122,7 +122,7 @@ class Masks:
             for name, value in record.headers
         ]
         key, value = masked(record.key, "key"), masked(record.value, "value")
-        return Record(value, key, headers, record.timestamp, record.offset)
+        return Record(value, key, headers or (), record.timestamp, record.offset)
 
     def _part(
         self, content: bytes, rules: list[_Rule], path: tuple[str, ...], headers: Sequence[Header]

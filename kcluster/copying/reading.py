@@ -72,7 +72,7 @@ def _changed(record: Record, change: Callable[[Record], Record]) -> Record:
         new = change(record)
     except UsageError as error:
         why = f"{error.what}: {error.why}" if error.why else error.what
-        raise Stopped(f"offset {record.offset} cannot be masked: {why}", error.hint) from None
+        raise Stopped(why, error.hint) from None
     return Record(new.value, new.key, new.headers, new.timestamp, record.offset)
 
 

@@ -62,6 +62,8 @@ class SchemaCopy:
 
     def lines(self) -> list[str]:
         """What the plan says about schemas."""
+        if not self._wanted:
+            return [*map(printable, self._notes)]
         count = sum(len(each.versions) for each in self._wanted.values())
         line = f"{counted(count, 'version')} of {counted(len(self._wanted), 'subject')}"
         if there := count - len(self._missing):

@@ -29,7 +29,7 @@ class TopicTask:
     name: str
     selection: Selection = Selection()
     change: Callable[[Record], Record] | None = None
-    """Masks a record, the same way each time. Raises UsageError if it cannot."""
+    """Masks a record, the same way each time. Raises UsageError, which names the offset."""
     label: str = ""
     """Stands for the options that select and change records, as the user gave them. A copy goes on
     after an interruption only with the same label."""

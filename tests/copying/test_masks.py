@@ -112,7 +112,7 @@ def test_a_rule_for_everything_also_masks_fields_that_nobody_expected(read: Read
 def test_a_tombstone_stays_one_and_its_binary_key_joins_with_numbers(read: Read) -> None:
     masks = read('[t]\nkey = "binary-integer"\nvalue.a = "text"')
     result = masked(masks, Record(None, (4711).to_bytes(8)))
-    assert (result.value, int.from_bytes(result.key or b"")) == (None, of(4711, "digits"))
+    assert result == Record(None, int(str(of(4711, "digits"))).to_bytes(8))
 
 
 def test_pseudonyms_are_the_same_in_every_release() -> None:
@@ -208,7 +208,7 @@ def test_topics_without_rules_and_rules_without_matches_are_named(read: Read) ->
         '  t: value.a = "text", value.typo = "text"',
         "  [tpyo] matches no topic of this copy",
     ]
-    assert masks.unused() == ['value.typo = "text" of [t] has matched nothing']
+    assert masks.unused() == ['value.typo = "text" of [t]']
 
 
 def test_the_rule_of_a_topic_overrides_that_of_a_pattern(read: Read) -> None:
