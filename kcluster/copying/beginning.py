@@ -10,7 +10,7 @@ from typing import Final
 from kcluster.copying.partition import PartitionCopy
 from kcluster.copying.questions import LIST_COMMITTED
 from kcluster.copying.reading import Reader, Rule
-from kcluster.copying.work import Scheduler, Work
+from kcluster.copying.work import Scheduler, Stopped, Work
 
 CANDIDATES_MAX: Final = 200_000
 """For `Selection.last`, the timestamps and offsets of so many records of a topic are in memory."""
@@ -31,6 +31,10 @@ def begin(scheduler: Scheduler, new: list[PartitionCopy], first: PartitionCopy) 
     fresh = [each for each in usable if each.pairs is None or not is_chosen]
     starts = yield from scheduler.together([_first_since(each, since_ms) for each in fresh])
     if selection.last is not None and not is_chosen:
+        for each in new:
+            if each.stopped is not None:
+                text = f"the last records cannot be chosen without {each.tp}: {each.stopped.text}"
+                raise Stopped(text, each.stopped.hint)
         rule = replace(Rule.of(first.task, since_ms), change=None)
         starts = yield from _last(scheduler, fresh, starts, rule, selection.last)
     saves = [

@@ -29,7 +29,7 @@ from kcluster.errors import ErrorCode
 from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kcluster.wire.messages.produce import PartitionProduceResponse
-from kcluster.wire.records import batches
+from kcluster.wire.records import LENGTH_OVERHEAD
 
 PATIENCE: Final = Patience(request_ms=30_000, topic_ms=5_000, metadata_ms=5_000)
 GIVE_UP_MS: Final = 120_000
@@ -50,6 +50,11 @@ AGAIN: Final = "the same command goes on where this one has stopped"
 
 def error_name(code: int) -> str:
     return next((each.name for each in ErrorCode if each == code), f"error {code}")
+
+
+def _has_batch(records: bytes) -> bool:
+    """Whether a whole batch has arrived. Its length follows the 8 bytes of its offset."""
+    return len(records) >= LENGTH_OVERHEAD + int.from_bytes(records[8:LENGTH_OVERHEAD], "big")
 
 
 @dataclass(slots=True, eq=False)
@@ -241,7 +246,7 @@ class Link:
             if code in TEMPORARY:
                 self.exchange.refresh_soon(now_ms)
             question.call.end(answer or PartitionProduceResponse(error_code=code))
-        elif kind is FETCH and not code and not any(batches(answer.records)):
+        elif kind is FETCH and not code and not _has_batch(answer.records):
             # The batch did not fit behind those of other partitions, so this one is first next.
             question.why = "its leader returns no records"
             question.due_ms = now_ms + PATIENCE.pause_ms(now_ms - question.asked_ms)

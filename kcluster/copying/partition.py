@@ -54,6 +54,8 @@ class PartitionCopy:
         self.tp = TopicPartition(task.name, index)
         self.pairs: Pairs | None = None
         """None until they are loaded, or the copy has begun."""
+        self.translated: dict[int, int] = {}
+        """The last offsets that were translated by reading, as further pairs."""
         self.start = self.end = 0
         """The source's log start offset at first, and its last stable offset."""
         self.has_open_transaction = False
@@ -213,7 +215,16 @@ class PartitionCopy:
         self.is_certain = True
 
     def _copy_some(self, pairs: Pairs) -> Work[None]:
-        reader, packer = self.read_source(pairs.source, self.end), Packer(self._bytes_max)
+        packer = Packer(self._bytes_max)
+        try:
+            yield from self._copy_into(packer, pairs)
+        except Stopped:
+            # These records are before the cause. The packer is empty while a batch is written.
+            yield from self._write(pairs, packer.flush())
+            raise
+
+    def _copy_into(self, packer: Packer, pairs: Pairs) -> Work[None]:
+        reader = self.read_source(pairs.source, self.end)
         reader.fetches_left = FETCHES_PER_TURN
         while not self.is_ending:
             batch = yield from reader.batch()

@@ -46,16 +46,27 @@ class Rule:
     def of(task: TopicTask, since_ms: int | None) -> Rule:
         return Rule(since_ms, task.selection.keys, task.selection.sample, task.change)
 
-    def apply(self, records: list[Record]) -> list[Record]:
+    def apply(self, records: list[Record]) -> Iterator[list[Record]]:
+        """One part. If a record cannot be changed, the part ends there, and Stopped follows."""
         if self.since_ms is not None:
             records = [each for each in records if each.timestamp >= self.since_ms]
         if self.keys:
             records = [each for each in records if each.key in self.keys]
         if self.sample is not None:
             records = [each for each in records if _lot(each) < self.sample]
-        if self.change is not None:
-            records = [_changed(each, self.change) for each in records]
-        return records
+        if self.change is None:
+            yield records
+            return
+        changed: list[Record] = []
+        for record in records:
+            try:
+                new = self.change(record)
+            except UsageError as error:
+                yield changed
+                why = f"{error.what}: {error.why}" if error.why else error.what
+                raise Stopped(why, error.hint) from None
+            changed.append(Record(new.value, new.key, new.headers, new.timestamp, record.offset))
+        yield changed
 
 
 ALL: Final = Rule()
@@ -65,15 +76,6 @@ def _lot(record: Record) -> float:
     """A number from 0 to below 1 that depends only on the key, or without one on the offset."""
     key = b"%d" % record.offset if record.key is None else record.key
     return (int.from_bytes(hashlib.blake2b(key, digest_size=8).digest(), "big") >> 11) / (1 << 53)
-
-
-def _changed(record: Record, change: Callable[[Record], Record]) -> Record:
-    try:
-        new = change(record)
-    except UsageError as error:
-        why = f"{error.what}: {error.why}" if error.why else error.what
-        raise Stopped(why, error.hint) from None
-    return Record(new.value, new.key, new.headers, new.timestamp, record.offset)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,11 +96,9 @@ class Reader:
         self.position = start
         """The offset after the batches that were returned or skipped."""
         self.end = end
-        """Exclusive. It may be lowered to `position` or to `fetched`."""
-        self.fetched = start
-        """The offset after the last response."""
+        """Exclusive."""
         self.fetches_left = -1
-        """After so many responses, `end` is lowered. Negative for no limit."""
+        """It ends after so many responses. Negative for no limit."""
         self.trimmed = 0
         """How many offsets were skipped because they are below the log start offset."""
         self.absent = 0
@@ -140,13 +140,20 @@ class Reader:
         else:
             end = (yield link.ask(LIST, tp, LATEST)).offset
             raise Stopped(f"{link.name} has lost records: it ends at {end}, before {self.position}")
-        found = list(batches(answer.records))
-        self.fetched = found[-1][1].last_offset + 1
+        try:
+            if not (found := list(batches(answer.records))):
+                raise RemoteProtocolError("a batch is too short")
+        except RemoteProtocolError as error:
+            raise Stopped(
+                f"the records of {link.name} from offset {self.position} on are damaged, or have"
+                f" the format of Kafka before 0.11: {error}"
+            ) from None
+        fetched = found[-1][1].last_offset + 1
         self.fetches_left -= 1
         if not self.fetches_left:
-            self.end = min(self.end, self.fetched)
-        if self.fetched < self.end:
-            self._ahead = link.ask(FETCH, tp, self.fetched)
+            self.end = min(self.end, fetched)
+        if fetched < self.end:
+            self._ahead = link.ask(FETCH, tp, fetched)
         aborted = AbortedBatches(answer.aborted_transactions or ())
         self._batches = self._committed(memoryview(answer.records), found, aborted)
 
@@ -179,7 +186,7 @@ class Reader:
         try:
             for part in read_parts(batch):
                 inside = part if wanted is None else [one for one in part if one.offset in wanted]
-                yield self._rule.apply(inside)
+                yield from self._rule.apply(inside)
         except RemoteProtocolError as error:
             raise self._damaged(header, str(error)) from None
 

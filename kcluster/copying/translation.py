@@ -8,9 +8,11 @@ removed some since they were copied, so the record is then looked up in the targ
 
 from __future__ import annotations
 
+from kcluster.copying.pairs import PAIRS_MAX
 from kcluster.copying.partition import PartitionCopy
-from kcluster.copying.reading import digest
+from kcluster.copying.reading import Reader, digest
 from kcluster.copying.work import Work
+from kcluster.wire.records import Record
 
 
 def translate(copy: PartitionCopy, offset: int) -> Work[int | None]:
@@ -24,20 +26,32 @@ def translate(copy: PartitionCopy, offset: int) -> Work[int | None]:
     source, target, source_end, target_end = pairs.around(offset)
     if source_end - source == target_end - target:
         return target + offset - source
+    # A copy that follows translates the offsets of its groups again and again.
+    earlier = [pair for pair in copy.translated.items() if pair[0] <= offset]
+    source, target = max([(source, target), *earlier])
     if offset == source or target == target_end:
         return target
     # Several records, because the target may have removed the first ones.
-    following = yield from copy.read_source(offset, source_end).records()
-    wanted = {digest(record) for record in following}
+    wanted = list(map(digest, (yield from copy.read_source(offset, source_end).records())))
     if not wanted:
         return target_end
-    del following
     before = copy.read_source(source, offset)
     while batch := (yield from before.batch()):
         target += batch.header.record_count if batch.is_whole else sum(map(len, batch.parts))
-    candidates = copy.read_target(target, target_end if before.absent else target)
-    while part := (yield from candidates.records()):
-        for record in part:
-            if digest(record) in wanted:
-                return record.offset
+    if before.absent:
+        found = yield from _first_of(set(wanted), copy.read_target(target, target_end))
+        if found is None or digest(found) != wanted[0]:
+            return target if found is None else found.offset
+        target = found.offset
+    copy.translated[offset] = target
+    if len(copy.translated) > PAIRS_MAX:
+        del copy.translated[next(iter(copy.translated))]
     return target
+
+
+def _first_of(digests: set[int], reader: Reader) -> Work[Record | None]:
+    while part := (yield from reader.records()):
+        for record in part:
+            if digest(record) in digests:
+                return record
+    return None
