@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -88,7 +91,7 @@ def copy(
     settings = options.settings(config)
     request = Request(topics or (), selection, since or "", mask, replicas, settings, acls, follow)
     is_json = output_format is Format.JSON
-    with waiting.shown():
+    with waiting.shown(), _with_our_options():
         one = _side("--from", source, from_config, from_registry, cluster)
         other = _side("--to", target, to_config, to_registry, cluster)
         if to_registry and one.registry is None:
@@ -112,10 +115,21 @@ def copy(
     if not is_json:
         copy_report.show_result(plan, result)
     if not result.is_complete:
-        output.note("interrupted: the same command goes on, and gives the topics their retention")
+        output.note(copy_report.INTERRUPTED)
         raise typer.Exit(EXIT_INTERRUPTED)
     if result.differences:
         raise typer.Exit(EXIT_CHECK_FAILED)
+
+
+@contextmanager
+def _with_our_options() -> Iterator[None]:
+    """Replace hints about the options with which other commands sign in."""
+    try:
+        yield
+    except UsageError as error:
+        if re.match("--(tls|ca|user|password-file|client-config|registry-)", error.hint):
+            error.hint = "the settings of TLS and the sign-in in --from-config or --to-config FILE"
+        raise
 
 
 def _time_ms(text: str) -> int:

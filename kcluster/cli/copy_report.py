@@ -21,6 +21,8 @@ LOGGED_S: Final = 5.0
 NAMED_MAX: Final = 8
 """A line names at most so many topics or groups."""
 
+INTERRUPTED: Final = "interrupted: the same command goes on, and gives the topics their retention"
+
 
 def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
     only = f", only {request.label}" if request.label else ""
@@ -110,9 +112,11 @@ class Meter(Watcher):
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, *_: object) -> None:
         self._erase()
-        if self._latest.records and not self._follows:
+        if kind is KeyboardInterrupt:
+            output.note(INTERRUPTED)
+        elif self._latest.records and not self._follows:
             took_s = self._latest_at - self._began
             rate = _rate(self._latest, Progress(0, 0, 0, 0), took_s)
             output.note(f"the records took {output.duration(1000 * took_s)}: {rate}")
@@ -127,6 +131,8 @@ class Meter(Watcher):
             self._shown = progress
 
     def compared(self, progress: Progress) -> None:
+        if self._is_interrupted() and not self._follows:
+            raise KeyboardInterrupt
         if time.monotonic() - self._shown_at >= self._every_s:
             self._print(f"{_percent(progress)} compared")
 

@@ -10,7 +10,8 @@ import contextlib
 from typing import Final
 
 from kcluster.client.admin import Admin
-from kcluster.client_core.operations import refuse
+from kcluster.client_core.admin import ANY
+from kcluster.client_core.operations import answered, refuse
 from kcluster.errors import ApiError, KclusterError
 from kcluster.wire.acl import USER_PREFIX, Operation, Pattern, Permission, Resource
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
@@ -21,6 +22,9 @@ from kcluster.wire.messages.describe_user_scram_credentials import (
 
 AT_ONCE: Final = 1000
 """How many ACLs one request creates."""
+
+USERS_MS: Final = 5_000
+"""How long a cluster has to name its users."""
 
 
 def read(admin: Admin) -> list[AclCreation]:
@@ -77,6 +81,8 @@ def missing_users(source: Admin, target: Admin, acls: list[AclCreation]) -> list
 
 def _scram_users(admin: Admin) -> set[str]:
     with contextlib.suppress(KclusterError):  # cloud services do not have this request
-        results = admin.ask(DescribeUserScramCredentialsRequest(users=None)).results
+        # Null also means all users, but Kafka 4.3 sends no answer when it has to refuse that.
+        request = DescribeUserScramCredentialsRequest(users=[])
+        results = admin.do(answered(ANY, request), USERS_MS).results
         return {each.user for each in results}
     return set()

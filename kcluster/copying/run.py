@@ -27,10 +27,11 @@ from kcluster.copying.groups import GroupResult
 from kcluster.copying.masks import Masks
 from kcluster.copying.records import RecordCopy
 from kcluster.copying.request import Request, Side
+from kcluster.copying.resuming import DELETE_IT
 from kcluster.copying.schemas import SchemaCopy
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.topics import TopicPlan, Topics, final_options, is_internal
-from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, ApiError, UsageError
+from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, ApiError, ErrorCode, UsageError
 from kcluster.model import counted, printable
 from kcluster.wire.messages.create_acls import AclCreation
 
@@ -42,7 +43,7 @@ LOOK_AGAIN_S: Final = 5.0
 
 class Problem(msgspec.Struct, frozen=True):
     subject: str
-    """A topic, a partition, a group, "schemas" or "ACLs"."""
+    """A topic, a partition, a group, or a part of the copy such as "schemas"."""
     text: str
     hint: str = ""
 
@@ -144,8 +145,8 @@ class Copy:
         shares_topic = not {each.id for each in here}.isdisjoint(x.id for x in there.values())
         if one.id == other.id and (shares_broker or shares_topic):
             raise UsageError(
-                f"{self._from.name} and {self._to.name} are the same cluster",
-                f"both have the cluster id {one.id}, and a copy never writes to its source",
+                "the source and the target are the same cluster",
+                f"{self._from.name} and {self._to.name} both have the cluster id {one.id}",
                 "kcluster ls",
                 EXIT_USAGE,
             )
@@ -184,8 +185,7 @@ class Copy:
         for each in foreign:
             if each.tp.topic not in reasons:
                 reasons[each.tp.topic] = each.text
-                hint = self._to.hint(f"topic delete {each.tp.topic}")
-                refusals.append(Problem(str(each.tp), each.text, hint))
+                refusals.append(self._problem(each))
         return plans, refusals
 
     def _plan_schemas(self) -> SchemaCopy | None:
@@ -208,8 +208,11 @@ class Copy:
             rights.read(self._target)
             self.plan.acls = len(self._acls)
         except ApiError as error:
-            text = f"not copied, since the {side} does not show its ACLs: {error}"
-            self.plan.notes.append(Problem("ACLs", text))
+            why = {
+                ErrorCode.SECURITY_DISABLED: f"the {side} has no authorizer",
+                ErrorCode.CLUSTER_AUTHORIZATION_FAILED: f"the {side} hides them from this user",
+            }.get(error.code, f"the {side} does not show them: {error}")
+            self.plan.notes.append(Problem("ACLs", f"not copied, since {why}"))
         self.plan.users_to_create = rights.missing_users(self._source, self._target, self._acls)
 
     def _read_groups(self, note: Callable[[Problem], None]) -> dict[str, groups.Offsets]:
@@ -274,6 +277,8 @@ class Copy:
     def _look_again(self, records: RecordCopy) -> bool:
         """Copy what is new apart from records. Returns whether the plan has got more topics."""
         count = len(self.plan.topics)
+        for each in self._write_schemas():
+            self._tell(each)
         try:
             self._add_new()
             records.refresh()
@@ -283,13 +288,11 @@ class Copy:
         return len(self.plan.topics) > count
 
     def _add_new(self) -> None:
-        """Give the target the schemas, partitions and topics that the source has got."""
-        if self._schemas is not None:
-            self._schemas.carry_out()
+        """Give the target the partitions and topics that the source has got."""
         planned = {each.name: each for each in self.plan.topics}
         for topic in self._source.topics():
             plan = planned.get(topic.name)
-            if plan is not None and len(topic.partitions) > plan.partitions:
+            if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
                 self._topics.grow(plan, len(topic.partitions))
                 self._tell(Problem(plan.name, f"it has {counted(plan.partitions, 'partition')}"))
             elif plan is None and not (self._request.topics or is_internal(topic)):
@@ -319,11 +322,12 @@ class Copy:
             records.finish()
             if not is_caught_up:
                 return
-            if self._schemas is not None:
-                self._schemas.carry_out()  # records may name schemas that are newer than the plan
+            result.differences += self._write_schemas()
             differences = records.compare(self._watcher.compared)
-            result.differences += map(_problem, (*records.stopped, *records.gaps, *differences))
-            result.notes += map(_problem, records.open_transactions)
+            result.differences += map(
+                self._problem, (*records.stopped, *records.gaps, *differences)
+            )
+            result.notes += map(self._problem, records.open_transactions)
             self._write_groups(records)
         result.differences += [
             Problem(f"group {each.name}", each.note) for each in result.groups if each.is_missing
@@ -346,8 +350,17 @@ class Copy:
                 Progress(result.records, result.bytes, now.offsets_done, now.offsets_total)
             )
             for each in (*records.stopped, *records.gaps):
-                self._tell(_problem(each))
+                self._tell(self._problem(each))
             yield
+
+    def _write_schemas(self) -> list[Problem]:
+        """Copy the schemas that are newer than the plan. Returns why that has failed."""
+        try:
+            if self._schemas is not None:
+                self._schemas.carry_out()
+        except UsageError as error:
+            return [Problem("schemas", f"{error.what}: {error.why}")]
+        return []
 
     def _write_groups(self, records: RecordCopy) -> None:
         if not self._request.is_partial:
@@ -364,6 +377,7 @@ class Copy:
             elif words := final_options(plan):
                 text = "it differs, so the target keeps it without retention and compaction"
                 hint = self._to.hint(f"topic alter {plan.name} {shlex.join(words)}")
+                hint = hint and f"if its old records may be deleted: {hint}"
                 self._result.notes.append(Problem(plan.name, text, hint))
 
     def _write_acls(self) -> None:
@@ -371,6 +385,12 @@ class Copy:
             acls, self._acls = self._acls, []
             for text in rights.write(self._target, acls):
                 self._differs(Problem("ACLs", text))
+
+    def _problem(self, finding: Finding) -> Problem:
+        hint, command = finding.hint, self._to.hint(f"topic delete {finding.tp.topic}")
+        if command and hint.endswith(DELETE_IT):
+            hint = f"{hint}: {command}"
+        return Problem(str(finding.tp), finding.text, hint)
 
     def _differs(self, problem: Problem) -> None:
         if problem not in self._told:
@@ -381,10 +401,6 @@ class Copy:
         if problem not in self._told:
             self._told.add(problem)
             self._watcher.note(problem)
-
-
-def _problem(finding: Finding) -> Problem:
-    return Problem(str(finding.tp), finding.text, finding.hint)
 
 
 @contextlib.contextmanager

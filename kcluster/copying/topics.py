@@ -34,6 +34,8 @@ V = TypeVar("V")
 
 class TopicPlan(msgspec.Struct):
     name: str
+    id: str
+    """In the source."""
     partitions: int
     replicas: int
     """In the target."""
@@ -73,7 +75,9 @@ class Topics:
     def plan(self, topic: Topic, there: Topic | None) -> TopicPlan:
         """What a topic of the source needs. `there` is the topic with its name in the target."""
         count, before = len(topic.partitions), len(there.partitions) if there else 0
-        plan = TopicPlan(topic.name, count, there.replication_factor if there else 0, before)
+        plan = TopicPlan(
+            topic.name, topic.id, count, there.replication_factor if there else 0, before
+        )
         if before > count:
             plan.refusal = (
                 f"it has {counted(before, 'partition')} in the target and {count:,} in the source,"
@@ -114,7 +118,7 @@ class Topics:
     def _defaults(self) -> Values:
         """The defaults of the target's topics; none if it does not tell them."""
         with contextlib.suppress(ApiError):
-            return _values(self._validate_new(TopicPlan(PROBE, 1, -1, 0), {}))
+            return _values(self._validate_new(TopicPlan(PROBE, "", 1, -1, 0), {}))
         return {}
 
     def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
@@ -129,7 +133,8 @@ class Topics:
         least = settings.number(present | last, MIN_ISR)
         if least > plan.replicas > 0:
             last[MIN_ISR] = str(plan.replicas)
-            plan.notes.append(f"{MIN_ISR} is {plan.replicas} in place of {least}, as the replicas")
+            replicas = counted(plan.replicas, "replica")
+            plan.notes.append(f"{MIN_ISR} is lowered from {least}, since the topic has {replicas}")
         first = settings.during(last, present, given)
         if source is None and plan.partitions_before:
             first = {name: value for name, value in first.items() if name not in settings.OPEN}
@@ -248,6 +253,9 @@ class Topics:
             changes = {name: value for name, value in some.items() if value is not None}
             self._target.alter_configs(plan.name, changes, sorted(some.keys() - changes.keys()))
 
+        if "," in plan.settings.get("cleanup.policy", ""):
+            # Confluent Cloud changes from delete to both policies only by way of compact.
+            _refused({"cleanup.policy": "compact"}, alter)
         values: dict[str, str | None] = {**dict.fromkeys(plan.settings_reset), **plan.settings}
         return [
             f"the target refuses {name}={values[name] or 'its default'}: {_reason(error)}"
