@@ -85,6 +85,8 @@ class Link:
         """Calls that wait for Metadata, each with the time at which it began."""
         self._coordinator = NO_LEADER
         self._is_finding = False
+        self._unwritten: dict[TopicPartition, tuple[int, int, int]] = {}
+        """(first time, last time, error code) of the partitions whose batches fail."""
         self._failing_since_ms: int | None = None
         """Since when questions have failed, and none was answered."""
 
@@ -119,6 +121,16 @@ class Link:
         since_ms = self.now_ms - longer_ms
         reasons = [each.why for each in self._waiting if each.asked_ms < since_ms]
         reasons += ["no broker answers" for _, asked_ms in self._looks if asked_ms < since_ms]
+        reasons += [
+            f"it answers {error_name(code)} for {tp}"
+            for tp, (first_ms, last_ms, code) in self._unwritten.items()
+            if first_ms < since_ms < last_ms
+        ]
+        reasons += [
+            f"{self.exchange.name_of(each.broker_id)} does not answer"
+            for each in self.exchange.pending()
+            if each.asked_ms < since_ms
+        ]
         return (self.exchange.why_unreachable() or reasons[0]) if reasons else ""
 
     def next_deadline(self) -> int | None:
@@ -243,7 +255,9 @@ class Link:
         kind = question.kind
         code = code if answer is None else answer.error_code
         if kind is PRODUCE and code not in DENIED:
+            first_ms, _, _ = self._unwritten.pop(question.tp, (now_ms, now_ms, code))
             if code in TEMPORARY:
+                self._unwritten[question.tp] = (first_ms, now_ms, code)
                 self.exchange.refresh_soon(now_ms)
             question.call.end(answer or PartitionProduceResponse(error_code=code))
         elif kind is FETCH and not code and not _has_batch(answer.records):

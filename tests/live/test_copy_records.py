@@ -107,3 +107,20 @@ def test_two_copies_at_once_go_on_when_brokers_are_killed(
             copy.finish()
             assert (copy.stopped, copy.compare()) == ([], [])
     assert values(target, topic) == wanted
+
+
+@pytest.mark.long
+def test_a_target_that_refuses_records_for_a_while_is_named_and_the_copy_goes_on(
+    cluster: LiveCluster, target: LiveCluster, topic: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with Admin(target.bootstrap) as admin:
+        admin.create_topic(topic, 1, 1)
+    write(target, topic, b"one")
+    with Admin(cluster.bootstrap) as admin, copy_of(topic, target, cluster, follows=True) as copy:
+        admin.alter_configs(topic, {"min.insync.replicas": "3"})
+        cluster.control.command(control.Kill([3]))
+        until(copy, lambda: "still waiting for the target" in caplog.text)
+        cluster.control.command(control.Start([3]))
+        until(copy, lambda: copy.is_caught_up)
+        assert not copy.stopped
+    assert values(cluster, topic) == [b"one"]
