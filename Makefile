@@ -43,9 +43,10 @@ setup-fuzz:
 setup-browser:
 	@.ci/setup $(VENV) browser
 
-# The parts run at once, because live tests wait more than they work.
-test: $(TEST_READY)
-	@$(MAKE) --no-print-directory --jobs 4 check test-pure test-live test-macos-rules
+# The parts run at once, because live tests wait more than they work. Only the imitation of macOS
+# runs alone: it reserves ports in another way, and could take one from a cluster that starts.
+test: test-macos-rules
+	@$(MAKE) --no-print-directory --jobs 3 check test-pure test-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing.
 check: $(TEST_READY)

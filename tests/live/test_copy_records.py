@@ -57,7 +57,7 @@ def test_a_topic_that_is_created_again_stops_the_copy_before_records_mix(
         until(copy, lambda: copy.is_caught_up)
         with Admin((cluster if side == "source" else target).bootstrap) as admin:
             admin.delete_topics(topic)
-            admin.create_topic(topic, 1, 1)
+            admin.create_topic(topic, 1)
         write(cluster, topic, b"new", b"newer")
         until(copy, lambda: copy.stopped)
         assert copy.stopped[0].text == f"the topic was deleted in the {side}, and created again"
