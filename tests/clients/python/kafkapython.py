@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import closing
 
 import kafka
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
-from kafka.errors import KafkaError
+from kafka.errors import KafkaConnectionError, KafkaError
 from kafka.structs import OffsetAndMetadata
 from lines import (
     BROKERS,
@@ -128,6 +129,19 @@ def transactions() -> None:
     member.close()
 
 
+def delete_topic(attempts: int = 20) -> str:
+    """Metadata lists a killed broker for 10 s more, as Kafka's does. Release 3 asks any listed
+    broker for the controller, and does not try another one."""
+    try:
+        with closing(KafkaAdminClient(bootstrap_servers=BROKERS)) as admin:
+            admin.delete_topics([TOPIC])
+    except KafkaConnectionError:
+        if not attempts:
+            raise
+        return delete_topic(attempts - 1)
+    return "ok"
+
+
 def main() -> None:
     admin = KafkaAdminClient(bootstrap_servers=BROKERS)
     step("create topic", lambda: create(admin, TOPIC, {"retention.ms": "-1"}))
@@ -200,9 +214,7 @@ def main() -> None:
 
     # The first one may still know the dead broker as the controller.
     admin.close()
-    admin = KafkaAdminClient(bootstrap_servers=BROKERS)
-    step("delete topic", lambda: admin.delete_topics([TOPIC]) and "ok")
-    admin.close()
+    step("delete topic", delete_topic)
 
 
 main()
