@@ -281,3 +281,8 @@ class ErrorCode(enum.IntEnum):
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131
     STREAMS_TOPOLOGY_FENCED = 132
     SHARE_SESSION_LIMIT_REACHED = 133
+
+
+def error_name(code: int) -> str:
+    """Kafka's name of an error code, or "error 140" for one that is newer than `ErrorCode`."""
+    return next((each.name for each in ErrorCode if each == code), f"error {code}")

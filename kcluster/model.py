@@ -135,6 +135,17 @@ def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     return topics
 
 
+def consecutive(numbers: Iterable[int]) -> list[tuple[int, int]]:
+    """Divide ascending numbers into ranges without gaps, each as (first, last)."""
+    ranges: list[tuple[int, int]] = []
+    for number in numbers:
+        if ranges and ranges[-1][1] == number - 1:
+            ranges[-1] = ranges[-1][0], number
+        else:
+            ranges.append((number, number))
+    return ranges
+
+
 @functools.lru_cache(4096)
 def topic_id_text(topic_id: bytes) -> str:
     """The id as Kafka prints it: 22 characters of URL-safe base64."""

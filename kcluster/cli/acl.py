@@ -33,6 +33,7 @@ from kcluster.wire.acl import (
     Pattern,
     Permission,
     Resource,
+    acl_in_response,
 )
 
 app = typer.Typer(
@@ -229,23 +230,10 @@ def _fields(acl: Acl) -> dict[str, str]:
     }
 
 
-def _sent(asked: AclFilter) -> dict[str, Any]:
-    """The fields of a filter in DescribeAcls and DeleteAcls."""
-    return {
-        "resource_type_filter": asked.resource,
-        "resource_name_filter": asked.name,
-        "pattern_type_filter": asked.pattern,
-        "principal_filter": asked.principal,
-        "host_filter": asked.host,
-        "operation": asked.operation,
-        "permission_type": asked.permission,
-    }
-
-
 def _described(admin: Admin, asked: AclFilter, at: str) -> Iterable[Acl]:
     from kcluster.wire.messages.describe_acls import DescribeAclsRequest
 
-    response = admin.ask(DescribeAclsRequest(**_sent(asked)))
+    response = admin.ask(DescribeAclsRequest(**asked.request_fields()))
     refuse(
         "the ACLs could not be read",
         response.error_code,
@@ -254,20 +242,7 @@ def _described(admin: Admin, asked: AclFilter, at: str) -> Iterable[Acl]:
     )
     for resource in response.resources:
         for each in resource.acls:
-            yield _acl(resource, each)
-
-
-def _acl(resource: Any, entry: Any) -> Acl:
-    """The ACL whose fields are in these parts of a DescribeAcls or DeleteAcls response."""
-    return Acl(
-        Resource(resource.resource_type),
-        Pattern(resource.pattern_type),
-        resource.resource_name,
-        entry.principal,
-        entry.host,
-        Operation(entry.operation),
-        Permission(entry.permission_type),
-    )
+            yield acl_in_response(resource, each)
 
 
 @app.command()
@@ -309,14 +284,16 @@ def rm(
 def _delete(admin: Admin, asked: Sequence[AclFilter], at: str) -> None:
     from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
 
-    request = DeleteAclsRequest(filters=[DeleteAclsFilter(**_sent(each)) for each in asked])
+    request = DeleteAclsRequest(
+        filters=[DeleteAclsFilter(**each.request_fields()) for each in asked]
+    )
     hint = f"kcluster acl ls{at}"
     found = []
     for result in admin.ask(request).filter_results:
         refuse("the ACLs were not removed", result.error_code, result.error_message, hint)
         for each in result.matching_acls:
             refuse("an ACL was not removed", each.error_code, each.error_message, hint)
-            found.append(_acl(each, each))
+            found.append(acl_in_response(each, each))
     for acl in dict.fromkeys(found):
         output.tick(f"removed: {_sentence(acl)}")
     if not found:

@@ -8,12 +8,12 @@ from typing import Any
 
 from kcluster.cli import login, output, waiting
 from kcluster.cli.options import DEFAULT_CLUSTER
-from kcluster.client.admin import GROUPS_MS, Admin
+from kcluster.client.admin import GROUPS_MS, Admin, admin_for
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.client_core.results import Topic
 from kcluster.command_hints import is_local, is_saved
 from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
-from kcluster.model import TopicPartition, by_topic, counted, deleted_unread
+from kcluster.model import TopicPartition, by_topic, consecutive, counted, deleted_unread
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.requests import KafkaConnection, any_broker
@@ -43,8 +43,7 @@ def admin_of(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
 
 
 def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
-    to = login.target(cluster, bootstrap)
-    return Admin(to.where, cluster=to.cluster, security=to.security, timeout_ms=timeout_ms)
+    return admin_for(login.target(cluster, bootstrap), timeout_ms)
 
 
 def where(cluster: str, bootstrap: str | None) -> str:
@@ -95,12 +94,7 @@ def ranges(partitions: Sequence[TopicPartition]) -> str:
     """Partitions in short form, such as "clicks 1; orders 0-3,7"."""
     texts = []
     for topic, indexes in by_topic(partitions).items():
-        runs: list[list[int]] = []
-        for index in indexes:
-            if runs and runs[-1][1] == index - 1:
-                runs[-1][1] = index
-            else:
-                runs.append([index, index])
+        runs = consecutive(indexes)
         parts = (f"{first}" if first == last else f"{first}-{last}" for first, last in runs)
         texts.append(f"{topic} {','.join(parts)}")
     return "; ".join(texts)

@@ -100,12 +100,8 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
     """The schema registry at `url`, which is the value of --registry; else the one of the saved
     name, the properties file or the local cluster. Without one, nothing is imported for it."""
     given, file = _registry_values(cluster, url), _values(cluster).get("client_config", "")
-    settings = _settings(file) if file else {}
-    own = settings.get("schema.registry.url", "").strip()
-    if "registry" in given or own:
-        from kcluster.cli.registry_login import named
-
-        return named(given, own, settings, file)
+    if (client := _named_registry(given, file)) is not None:
+        return client
     from kcluster.supervisor_client.find import running_cluster
 
     if _is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
@@ -163,7 +159,6 @@ def side(
     """One of the two clusters of `copy`, and its schema registry. `name` is a local name, a saved
     name or addresses; None for the addresses in the properties `file`. `url` is that of a registry,
     and `option` the one that gives `name`."""
-    from kcluster.cli.registry_login import named
     from kcluster.client import properties
     from kcluster.client.connect import Target
     from kcluster.registry.client import local_registry
@@ -184,10 +179,19 @@ def side(
         to = _target(str(name), address, values)
     given = _saved_values(str(name), of_registry=True) if saved else {}
     given = {"registry": url} if url else given
+    client = _named_registry(given, file or "")
+    return to, client or (None if address else local_registry(str(name)))
+
+
+def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | None:
+    """The registry that the options in `given` or the properties `file` name, if there is one."""
+    settings = _settings(file) if file else {}
     own = settings.get("schema.registry.url", "").strip()
-    if "registry" in given or own:
-        return to, named(given, own, settings, file or "")
-    return to, None if address else local_registry(str(name))
+    if "registry" not in given and not own:
+        return None
+    from kcluster.cli.registry_login import named
+
+    return named(given, own, settings, file)
 
 
 def _save(name: str, cluster: str, to: Target, url: str | None) -> None:

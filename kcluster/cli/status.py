@@ -182,12 +182,9 @@ def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
     if found.external is None:
         parts += [Text(""), _brokers(found, is_wide=is_wide)]
     else:
-        reasons: dict[str, list[str]] = {}
-        for part, why in found.external.unknown.items():
-            reasons.setdefault(why, []).append(part)
         parts += [
-            Text(printable(f"· not known: {', '.join(names)}, because {why}"), style="dim")
-            for why, names in reasons.items()
+            Text(printable(f"· not known: {names}, because {why}"), style="dim")
+            for why, names in found.external.unknown_by_reason().items()
         ]
         if found.brokers:
             parts += [Text(""), _external_brokers(found, silent, is_wide=is_wide)]

@@ -128,3 +128,17 @@ class Admin(AdminCalls, BlockingRunner):
     def ids(self) -> list[int]:
         """The ids of the brokers that are running."""
         return [each.id for each in self.cluster().brokers]
+
+
+def admin_for(
+    to: Target, timeout_ms: int = OPERATION_MS, patience: Patience | None = None
+) -> Admin:
+    """Connect to the cluster of a `Target`. The caller closes the client."""
+    return Admin(
+        to.where,
+        cluster=to.cluster,
+        user=to.user,
+        security=to.security,
+        timeout_ms=timeout_ms,
+        patience=patience,
+    )

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 
+from kcluster.client_core.operations import LATEST
 from kcluster.copying.partition import PartitionCopy
-from kcluster.copying.questions import LATEST, LIST
+from kcluster.copying.questions import LIST
 from kcluster.copying.reading import Batch, Reader, digest
 from kcluster.copying.resuming import DELETE_IT
 from kcluster.copying.work import Stopped, Work

@@ -25,7 +25,7 @@ from kcluster.copying.questions import (
     by_partition,
 )
 from kcluster.copying.work import Call, Stopped, Work
-from kcluster.errors import ErrorCode
+from kcluster.errors import ErrorCode, error_name
 from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kcluster.wire.messages.produce import PartitionProduceResponse
@@ -46,10 +46,6 @@ DENIED: Final = frozenset(
     }
 )
 AGAIN: Final = "the same command goes on where this one has stopped"
-
-
-def error_name(code: int) -> str:
-    return next((each.name for each in ErrorCode if each == code), f"error {code}")
 
 
 def _has_batch(records: bytes) -> bool:

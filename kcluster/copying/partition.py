@@ -12,25 +12,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.copying import resuming
-from kcluster.copying.link import AGAIN, GIVE_UP_MS, TEMPORARY, Link, error_name
+from kcluster.copying.link import AGAIN, GIVE_UP_MS, TEMPORARY, Link
 from kcluster.copying.packing import BATCH_BYTES_MAX, Packed, Packer
 from kcluster.copying.pairs import Origin, Pairs, fingerprint
-from kcluster.copying.questions import (
-    EARLIEST,
-    GROUP,
-    LATEST,
-    LIST,
-    LIST_COMMITTED,
-    LOAD,
-    PRODUCE,
-    SAVE,
-)
+from kcluster.copying.questions import GROUP, LIST, LIST_COMMITTED, LOAD, PRODUCE, SAVE
 from kcluster.copying.reading import Reader, Rule
 from kcluster.copying.resuming import DELETE_IT, written_by_others
 from kcluster.copying.task import Finding, TopicTask
 from kcluster.copying.work import Scheduler, Stopped, Work
-from kcluster.errors import ErrorCode
+from kcluster.errors import ErrorCode, error_name
 from kcluster.model import TopicPartition
 
 FETCHES_PER_TURN: Final = 16

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from kcluster.client_core.operations import CONSUMER
 from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import fetch, list_offsets, offset_commit, offset_fetch, produce
@@ -20,8 +21,6 @@ FETCH_BYTES: Final = 1 << 20
 REQUEST_BYTES: Final = 4 << 20
 """The records in one request or response, unless a single batch is larger."""
 PRODUCE_MS: Final = 20_000
-
-EARLIEST, LATEST = -2, -1
 
 Questions = Mapping[str, list[tuple[int, Any]]]
 """(partition, argument) by topic."""
@@ -103,7 +102,7 @@ def _list(questions: Questions, isolation_level: int) -> Message:
         for topic, asked in questions.items()
     ]
     return list_offsets.ListOffsetsRequest(
-        replica_id=-1, isolation_level=isolation_level, topics=topics
+        replica_id=CONSUMER, isolation_level=isolation_level, topics=topics
     )
 
 

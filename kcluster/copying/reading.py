@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.client_core.aborted_batches import AbortedBatches
+from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.copying.link import Link
-from kcluster.copying.questions import EARLIEST, FETCH, LATEST, LIST
+from kcluster.copying.questions import FETCH, LIST
 from kcluster.copying.task import TopicTask
 from kcluster.copying.work import Call, Stopped, Work
 from kcluster.errors import RemoteProtocolError, UsageError

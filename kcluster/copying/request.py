@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kcluster.client.admin import Admin
 from kcluster.client.connect import Target
 from kcluster.copying.task import Selection
 from kcluster.registry.client import RegistryClient
@@ -23,10 +22,6 @@ class Side:
     options: str = ""
     """The options with which other commands reach this cluster, such as "-c prod". A hint always
     has them, because the cluster of a command without them may be the source."""
-
-    def admin(self) -> Admin:
-        to = self.brokers
-        return Admin(to.where, cluster=to.cluster, user=to.user, security=to.security)
 
     def hint(self, command: str) -> str:
         """A command for this cluster, such as "topic ls"; "" if the options are not known."""

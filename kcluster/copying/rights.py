@@ -13,7 +13,7 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.admin import ANY
 from kcluster.client_core.operations import answered, refuse
 from kcluster.errors import ApiError, KclusterError
-from kcluster.wire.acl import USER_PREFIX, Operation, Pattern, Permission, Resource
+from kcluster.wire.acl import USER_PREFIX, AclFilter, Resource
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.messages.describe_acls import DescribeAclsRequest
 from kcluster.wire.messages.describe_user_scram_credentials import (
@@ -29,17 +29,7 @@ USERS_MS: Final = 5_000
 
 def read(admin: Admin) -> list[AclCreation]:
     """All ACLs of a cluster. Raises ApiError if it has no authorizer, or denies this user."""
-    response = admin.ask(
-        DescribeAclsRequest(
-            resource_type_filter=Resource.ANY,
-            resource_name_filter=None,
-            pattern_type_filter=Pattern.ANY,
-            principal_filter=None,
-            host_filter=None,
-            operation=Operation.ANY,
-            permission_type=Permission.ANY,
-        )
-    )
+    response = admin.ask(DescribeAclsRequest(**AclFilter().request_fields()))
     refuse(response.error_code, response.error_message)
     return [
         AclCreation(

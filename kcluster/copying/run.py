@@ -21,6 +21,7 @@ from typing import Final, Self
 import msgspec
 
 from kcluster import clock
+from kcluster.client.admin import admin_for
 from kcluster.client_core.results import Topic
 from kcluster.copying import groups, rights
 from kcluster.copying.groups import GroupResult
@@ -105,8 +106,8 @@ class Copy:
         self._acls: list[AclCreation] = []
         self._masks = None if request.mask is None else Masks(request.mask, source.registry)
         with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
-            self._source = stack.enter_context(source.admin())
-            self._target = stack.enter_context(target.admin())
+            self._source = stack.enter_context(admin_for(source.brokers))
+            self._target = stack.enter_context(admin_for(target.brokers))
             self._topics = Topics(self._source, self._target, request)
             self._make_plan()
             self._stack = stack.pop_all()

@@ -291,7 +291,7 @@ class SchemaCopy:
 
 
 def _path(route: str, subject: str | None) -> str:
-    return f"/{route}" if subject is None else subject_path(subject).replace("subjects", route, 1)
+    return f"/{route}" if subject is None else subject_path(subject, route)
 
 
 def _content(entry: Entry) -> Entry:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.core import traces as t
-from kcluster.model import counted, time_text
+from kcluster.model import consecutive, counted, time_text
 
 MEMBER_CHANGES = {
     t.MemberChange.JOINED: "joined",
@@ -54,13 +54,7 @@ def member_text(trace: t.MemberChanged) -> str:
 
 def move_text(trace: t.PartitionsMoved) -> str:
     """Such as "orders-0..2,5 went from a to b, unread for 12 ms"."""
-    ranges: list[list[int]] = []
-    for number in trace.partitions:
-        if ranges and ranges[-1][1] == number - 1:
-            ranges[-1][1] = number
-        else:
-            ranges.append([number, number])
-    del ranges[RANGES_SHOWN:]
+    ranges = consecutive(trace.partitions)[:RANGES_SHOWN]
     numbers = ",".join(f"{low}..{high}" if low < high else str(low) for low, high in ranges)
     what = f"{trace.of_topic}-{numbers}"
     if more := trace.count - sum(high - low + 1 for low, high in ranges):

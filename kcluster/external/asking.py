@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final, NamedTuple
 
-from kcluster.errors import ErrorCode
+from kcluster.errors import ErrorCode, error_name
 from kcluster.wire.message import Message
 
 REFUSED_MS: Final = 600_000
@@ -56,8 +56,9 @@ def check(code: int, right: str) -> None:
     if code in DENIALS:
         raise Refused(lacks(right))
     if code:
-        name = next((each.name for each in ErrorCode if each == code), f"error {code}")
-        raise (Refused if code in REFUSALS else Unanswered)(f"the cluster answers {name}")
+        raise (Refused if code in REFUSALS else Unanswered)(
+            f"the cluster answers {error_name(code)}"
+        )
 
 
 def lacks(right: str) -> str:

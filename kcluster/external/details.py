@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from kcluster.client_core.operations import TOPIC
 from kcluster.external.asking import (
     DENIALS,
     REFUSALS,
@@ -32,7 +33,6 @@ SETTINGS_LOOKS: Final = 30
 """The settings of a topic are asked for once in so many looks at the metadata."""
 TOPICS_PER_REQUEST: Final = 200
 
-TOPIC_RESOURCE: Final = 2
 SET_FOR_TOPIC: Final = 1
 LEADER_AND_ISR: Final = 4
 """The key of a request that only brokers with ZooKeeper have."""
@@ -67,7 +67,7 @@ def settings(known: Known, _: int) -> Question:
     for first in range(0, len(due), TOPICS_PER_REQUEST):
         resources = [
             DescribeConfigsResource(
-                resource_type=TOPIC_RESOURCE, resource_name=name, configuration_keys=None
+                resource_type=TOPIC, resource_name=name, configuration_keys=None
             )
             for name in due[first : first + TOPICS_PER_REQUEST]
         ]

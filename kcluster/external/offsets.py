@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from kcluster.client_core.operations import CONSUMER, EARLIEST, LATEST
 from kcluster.errors import ErrorCode
 from kcluster.external.asking import DENIALS, Ask, Question, Refused, check, lacks
 from kcluster.external.known import Known, Partition
@@ -29,9 +30,8 @@ SLICE: Final = 400
 FOLLOWERS_AGAIN_MS: Final = 60_000
 """When followers refuse to tell their offsets, they are asked again after this time."""
 
-LATEST, EARLIEST = -1, -2
-CONSUMER, ANY_REPLICA = -1, -2
-"""Replica ids. With the second, followers answer too, and tell their log end offset
+ANY_REPLICA: Final = -2
+"""With this replica id, followers answer too, and tell their log end offset
 (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`). The `offset_lag` of DescribeLogDirs is no substitute:
 it stays 0 for a follower that is behind."""
 

@@ -181,6 +181,13 @@ class ExternalStatus(msgspec.Struct, frozen=True):
     silent: dict[int, str] = {}
     """The brokers that the cluster lists but that do not answer this client, with the reason."""
 
+    def unknown_by_reason(self) -> dict[str, str]:
+        """For each reason in `unknown`, the names of its parts with commas between them."""
+        parts: dict[str, list[str]] = {}
+        for part, reason in self.unknown.items():
+            parts.setdefault(reason, []).append(part)
+        return {reason: ", ".join(names) for reason, names in parts.items()}
+
 
 class ClusterSnapshot(msgspec.Struct, frozen=True):
     schema: int

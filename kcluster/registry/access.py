@@ -40,7 +40,7 @@ from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, security_dir
 from kcluster.supervisor_client.listeners import local_host
 from kcluster.supervisor_client.passwords import registry_token_file
-from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
+from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource, acl_in_response
 from kcluster.wire.certificate_names import subject_of
 from kcluster.wire.control import ProcessInfo
 from kcluster.wire.messages.describe_acls import DescribeAclsRequest
@@ -181,15 +181,8 @@ class Gate:
 
     def _acls_of(self, broker: ProcessInfo) -> Acls:
         """The ACLs that apply to the topic, whether it exists or not."""
-        request = DescribeAclsRequest(
-            resource_type_filter=Resource.TOPIC,
-            resource_name_filter=TOPIC,
-            pattern_type_filter=Pattern.MATCH,
-            principal_filter=None,
-            host_filter=None,
-            operation=Operation.ANY,
-            permission_type=Permission.ANY,
-        )
+        asked = AclFilter(Resource.TOPIC, Pattern.MATCH, TOPIC)
+        request = DescribeAclsRequest(**asked.request_fields())
         with self._admin_lock:
             if self._admin is None:
                 self._admin = Admin(cluster=self._cluster.name, timeout_ms=BROKER_S * 1000)
@@ -197,10 +190,8 @@ class Gate:
         refuse(response.error_code, response.error_message)
         acls = Acls()
         for resource in response.resources:
-            about = Resource.TOPIC, Pattern(resource.pattern_type), resource.resource_name
             for each in resource.acls:
-                right = Operation(each.operation), Permission(each.permission_type)
-                acls.add(Acl(*about, each.principal, each.host, *right))
+                acls.add(acl_in_response(resource, each))
         return acls
 
 

@@ -18,7 +18,7 @@ from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.records import Config, Entry, Version, entry_of
 from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
-from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
+from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType, violations
 
 NOT_GIVEN: Final = -1
 """The id or the version number of a candidate whose request has none."""
@@ -94,14 +94,7 @@ def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Vers
             old = subjects.parsed.of(each)
         except InvalidSchema as error:
             return [f"The stored {name} cannot be compared, because it is invalid: {error}"]
-        reasons = []
-        if not level.startswith("FORWARD"):
-            start = f"The new schema cannot read data of {name}"
-            reasons += [f"{start}: {why}" for why in new.schema.cannot_read(old)]
-        if not level.startswith("BACKWARD"):
-            start = f"Version {each.version} cannot read data of the new schema"
-            reasons += [f"{start}: {why}" for why in old.cannot_read(new.schema)]
-        if reasons:
+        if reasons := violations(level, new.schema, old, each.version):
             return reasons
     return []
 

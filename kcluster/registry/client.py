@@ -96,8 +96,9 @@ def split_url(text: str) -> tuple[str, str, str]:
     return url, unquote(user), unquote(password)
 
 
-def subject_path(subject: str) -> str:
-    return f"/subjects/{quote(subject, safe='', errors='replace')}"
+def subject_path(subject: str, route: str = "subjects") -> str:
+    """The path of a subject below a route, such as "config" or "mode"."""
+    return f"/{route}/{quote(subject, safe='', errors='replace')}"
 
 
 class RegistryClient:
@@ -162,7 +163,7 @@ class RegistryClient:
 
     def level(self, subject: str) -> str:
         """The level of compatibility of a subject: its own, or else that of the registry."""
-        path = subject_path(subject).replace("subjects", "config", 1)
+        path = subject_path(subject, "config")
         found = self.find(_Level, "GET", f"{path}?defaultToGlobal=true")
         return (found or self.ask(_Level, "GET", "/config")).level
 

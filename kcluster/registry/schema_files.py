@@ -31,6 +31,7 @@ from kcluster.schemas.schema import (
     SchemaType,
     class_of,
     parse,
+    violations,
 )
 
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
@@ -161,12 +162,7 @@ class SchemaFiles:
             if old.type is not new.type:
                 found.append(f"Version {version} has the type {old.type}.")
                 continue
-            if not level.startswith("FORWARD"):
-                start = f"The new schema cannot read data of version {version}"
-                found += [f"{start}: {why}" for why in new.cannot_read(old)]
-            if not level.startswith("BACKWARD"):
-                start = f"Version {version} cannot read data of the new schema"
-                found += [f"{start}: {why}" for why in old.cannot_read(new)]
+            found += violations(level, new, old, version)
         return found
 
     def _schema(self, source: _File | Entry) -> Schema:

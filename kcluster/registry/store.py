@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeVar
 
-from kcluster.client.admin import Admin
+from kcluster.client.admin import Admin, admin_for
 from kcluster.client.connect import Target
 from kcluster.client.running import Deadline
 from kcluster.client_core.admin import Operation
@@ -165,14 +165,8 @@ class Store:
     def _connected(self, deadline: Deadline) -> Admin:
         while (admin := self._admin) is None:
             try:
-                to = self._connect()
-                self._admin = Admin(
-                    to.where,
-                    cluster=to.cluster,
-                    user=to.user,
-                    security=to.security,
-                    patience=Patience(request_ms=topic.REQUEST_MS),
-                )
+                patience = Patience(request_ms=topic.REQUEST_MS)
+                self._admin = admin_for(self._connect(), patience=patience)
             except UsageError:
                 if deadline.left_ms < 2000 * RETRY_S:
                     raise

@@ -18,6 +18,7 @@ from typing import Any, Final
 from kcluster.schemas.avro_logical_types import from_text, logical_type, to_text
 from kcluster.schemas.avro_types import INTEGERS, Type, listed, shown
 from kcluster.schemas.schema import DEPTH_MAX, InvalidValue
+from kcluster.wire import varint
 
 STEPS_FREE: Final = 100_000
 STEPS_PER_BYTE: Final = 4
@@ -330,11 +331,7 @@ class _Writer:
         raise first or _Misfit(f"{shown(value)} is no value of {node}")
 
     def _long(self, number: int) -> None:
-        number = (number << 1) ^ (number >> 63)
-        while number > 0x7F:
-            self.data.append(number & 0x7F | 0x80)
-            number >>= 7
-        self.data.append(number)
+        self.data += varint.signed(number)
 
 
 def _is_logical(name: str, form: type) -> bool:

@@ -31,6 +31,7 @@ from kcluster.schemas.schema import (
     Schema,
     SchemaType,
 )
+from kcluster.wire import varint
 
 _GOOGLE_PACKAGES: Final = {
     "google.protobuf": "any api descriptor duration empty field_mask source_context struct "
@@ -264,11 +265,4 @@ def _read_path(data: bytes) -> tuple[list[int], int]:
 
 
 def _path_bytes(path: list[int]) -> bytes:
-    data = bytearray()
-    for number in [0] if path == [0] else [len(path), *path]:
-        number <<= 1
-        while number >= 0x80:
-            data.append(number & 0x7F | 0x80)
-            number >>= 7
-        data.append(number)
-    return bytes(data)
+    return b"".join(map(varint.signed, [0] if path == [0] else [len(path), *path]))

@@ -46,14 +46,14 @@ class Schema(abc.ABC):
     """The canonical text, which a registry stores. Two schemas with the same references are the
     same if these are equal."""
 
+    flaw: str = ""
+    """Why a registry refuses this schema as a new one, although its data can be read. Other
+    registries have stored such schemas."""
+
     @abc.abstractmethod
     def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
         """`references` has the schemas to which this one refers directly, by the name of the
         reference. Raises InvalidSchema."""
-
-    flaw: str = ""
-    """Why a registry refuses this schema as a new one, although its data can be read. Other
-    registries have stored such schemas."""
 
     @classmethod
     @abc.abstractmethod
@@ -82,6 +82,19 @@ class Schema(abc.ABC):
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
         """The inverse of `decode`. Protobuf takes the message type from its name `message`, else
         from `like`, which is earlier data, else it takes the first. Raises InvalidValue."""
+
+
+def violations(level: str, new: Schema, old: Schema, version: int) -> list[str]:
+    """The reasons why a level of compatibility other than NONE does not let `new` follow `old`.
+    Both have the same type, and `version` is the number of `old`."""
+    reasons = []
+    if not level.startswith("FORWARD"):
+        start = f"The new schema cannot read data of version {version}"
+        reasons += [f"{start}: {why}" for why in new.cannot_read(old)]
+    if not level.startswith("BACKWARD"):
+        start = f"Version {version} cannot read data of the new schema"
+        reasons += [f"{start}: {why}" for why in old.cannot_read(new)]
+    return reasons
 
 
 _CLASSES: Final = {

@@ -67,20 +67,6 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     return rows
 
 
-def seen_events(events: Iterable[ClusterEvent], group: str) -> list[ClusterEvent]:
-    """The events about a group of a cluster without a journal. Their texts begin with its name."""
-    return [
-        event
-        for event in events
-        if event.type == "group"
-        and (event.fields["group"] == group if "group" in event.fields else _names(event, group))
-    ]
-
-
-def _names(event: ClusterEvent, group: str) -> bool:
-    return event.text.startswith((f"{group} ", f"{group}: "))
-
-
 def event_rows(events: Sequence[ClusterEvent], width: int) -> list[Line]:
     """The texts of events with their times, the newest first."""
     newest = reversed(events[-ENTRIES_MAX:])

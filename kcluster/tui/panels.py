@@ -154,10 +154,8 @@ def _coordinator(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]
 def unknown_texts(view: View) -> list[str]:
     """The parts that an external cluster has not told, with one text for each reason."""
     external = view.snapshot.external if view.snapshot is not None else None
-    parts: dict[str, list[str]] = {}
-    for part, reason in external.unknown.items() if external is not None else ():
-        parts.setdefault(reason, []).append(part)
-    return [clean(f"{', '.join(names)}: {reason}") for reason, names in parts.items()]
+    parts = external.unknown_by_reason() if external is not None else {}
+    return [clean(f"{names}: {reason}") for reason, names in parts.items()]
 
 
 def unknown(view: View, width: int, height: int) -> list[Line]:

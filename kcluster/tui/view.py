@@ -157,11 +157,10 @@ class View:
 
     def admin(self, timeout_ms: int | None = None) -> Admin:
         """Connect to the cluster. The caller closes the client."""
-        from kcluster.client.admin import Admin  # noqa: PLC0415 - as above
+        from kcluster.client.admin import admin_for  # noqa: PLC0415 - as above
         from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
 
-        to, timeout_ms = self.target, timeout_ms or OPERATION_MS
-        admin = Admin(to.where, cluster=to.cluster, security=to.security, timeout_ms=timeout_ms)
+        admin = admin_for(self.target, timeout_ms or OPERATION_MS)
         if self.is_external:
             try:
                 admin.cluster()  # Pages name brokers by id, so the client needs their addresses.

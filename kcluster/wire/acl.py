@@ -11,7 +11,7 @@ The names are those of Kafka's classes `ResourceType`, `PatternType`, `AclOperat
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -134,6 +134,19 @@ class Acl(msgspec.Struct, frozen=True, order=True):
         return self.name in (name, EVERYTHING)
 
 
+def acl_in_response(resource: Any, entry: Any) -> Acl:
+    """The ACL whose fields are in these parts of a DescribeAcls or DeleteAcls response."""
+    return Acl(
+        Resource(resource.resource_type),
+        Pattern(resource.pattern_type),
+        resource.resource_name,
+        entry.principal,
+        entry.host,
+        Operation(entry.operation),
+        Permission(entry.permission_type),
+    )
+
+
 class AclFilter(msgspec.Struct, frozen=True):
     """Matches ACLs. None and ANY match every value (Kafka's `AclBindingFilter`)."""
 
@@ -154,6 +167,18 @@ class AclFilter(msgspec.Struct, frozen=True):
             and self.operation in (Operation.ANY, acl.operation)
             and self.permission in (Permission.ANY, acl.permission)
         )
+
+    def request_fields(self) -> dict[str, Any]:
+        """The fields with which DescribeAcls and DeleteAcls send this filter."""
+        return {
+            "resource_type_filter": self.resource,
+            "resource_name_filter": self.name,
+            "pattern_type_filter": self.pattern,
+            "principal_filter": self.principal,
+            "host_filter": self.host,
+            "operation": self.operation,
+            "permission_type": self.permission,
+        }
 
     def _has_name(self, acl: Acl) -> bool:
         if self.pattern in (Pattern.LITERAL, Pattern.PREFIXED) and self.pattern != acl.pattern:

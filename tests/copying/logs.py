@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any, cast
 
+from kcluster.client_core.operations import EARLIEST
 from kcluster.copying import questions as q
 from kcluster.copying.beginning import begin
 from kcluster.copying.comparison import Comparison
@@ -108,7 +109,7 @@ class Log:
         if kind in (q.SAVE, q.LOAD):
             return SimpleNamespace(metadata=self.saved)
         if argument < 0:
-            return SimpleNamespace(offset=self.start if argument == q.EARLIEST else self.end)
+            return SimpleNamespace(offset=self.start if argument == EARLIEST else self.end)
         later = [each.offset for each in self.records() if each.timestamp >= argument]
         return SimpleNamespace(offset=min(later, default=-1))
 

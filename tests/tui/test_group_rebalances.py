@@ -43,7 +43,9 @@ def test_without_a_journal_the_page_shows_the_texts_of_events_at_each_size(
     top, watch = Top(examples.view_after_a_kill()), group_examples.some()
     name = next(iter(watch.groups))
     seen = ClusterEvent(1, 0, 0, -1, 0, "group", "Rebalanced", f"{name} rebalanced: 2 members")
-    top.view.recent_events.extend([seen] * 30 + [replace(seen, text=f"{name}-2 rebalanced")])
+    seen = replace(seen, fields={"group": name})
+    other = replace(seen, text=f"{name}-2 rebalanced", fields={"group": f"{name}-2"})
+    top.view.recent_events.extend([seen] * 30 + [other])
     assert len(RebalanceRows(top.view, name).lines(100)) == 30
     page = OneGroup(top, watch, StartedMembers(), name)
     for width, height in ((60, 12), (80, 20), (120, 40)):

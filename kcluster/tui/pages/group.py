@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from pathlib import Path
 
-from kcluster.observe.rebalances import GroupHistory
+from kcluster.observe.rebalances import GroupHistory, is_about
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import group_actions, group_rows, keys
 from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_rebalances import GroupJournal, event_rows, history_rows, seen_events
+from kcluster.tui.group_rebalances import GroupJournal, event_rows, history_rows
 from kcluster.tui.group_rows import GroupRow
 from kcluster.tui.group_watch import Found, GroupFeed, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import name
@@ -62,9 +62,8 @@ class RebalanceRows:
     def lines(self, width: int) -> list[Line]:
         history = self._history
         if history is None:
-            is_external = self._view.is_external
-            seen = seen_events(self._view.recent_events, self.group) if is_external else []
-            return event_rows(seen, width)
+            events = self._view.recent_events if self._view.is_external else ()
+            return event_rows([each for each in events if is_about(each, self.group)], width)
         if self._made is None or self._made[0] is not history or self._made[1] != width:
             self._made = history, width, history_rows(history, width)
         return self._made[2]
