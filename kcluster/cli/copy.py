@@ -40,7 +40,7 @@ def copy(
     from_config: str | None = option(
         "--from-config FILE", "Properties file of a Kafka client, for the source."
     ),
-    to_config: str | None = option("--to-config FILE", "The same for the target."),
+    to_config: str | None = option("--to-config FILE", "Properties file for the target."),
     from_registry: str | None = option("--from-registry URL", "Schema registry of the source."),
     to_registry: str | None = option("--to-registry URL", "Schema registry of the target."),
     last: int | None = option("--last N", "Only the newest N records of each topic.", min=1),

@@ -240,7 +240,7 @@ def _values(cluster: str) -> dict[str, Any]:
 
 
 def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
-    """The same for the registry. A saved sign-in is only for the saved registry."""
+    """The values of the options for the registry. Only the saved one gets a saved sign-in."""
     if url is not None:
         return {"registry": url, **_given_for_registry}
     is_saved = command_hints.is_saved() and "client_config" not in _given

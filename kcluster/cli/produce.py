@@ -122,11 +122,13 @@ def produce(
         "Encode each value, which is JSON, with the latest schema of this subject, or with this"
         " file, which is registered as TOPIC-value.",
     ),
-    key_schema: str | None = option("--key-schema SUBJECT|FILE", "The same for keys."),
+    key_schema: str | None = option(
+        "--key-schema SUBJECT|FILE", "Encode each key, as --schema does for values."
+    ),
     message: str | None = option(
         "--message NAME", "Protobuf message type of the values, instead of the first one."
     ),
-    key_message: str | None = option("--key-message NAME", "The same for keys."),
+    key_message: str | None = option("--key-message NAME", "Protobuf message type of the keys."),
     registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
 ) -> None:

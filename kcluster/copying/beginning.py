@@ -56,7 +56,7 @@ class _Backwards:
 
     def __init__(self, copy: PartitionCopy, start: int, rule: Rule, size: int) -> None:
         self.found: deque[tuple[int, int]] = deque(maxlen=size)
-        """(timestamp, offset) in the order of the log."""
+        """Each entry has the timestamp and the offset of a record, in the order of the log."""
         self._copy, self._start, self._rule = copy, start, rule
         self._end, self._size, self._span = copy.end, size, size
 

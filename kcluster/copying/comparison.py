@@ -80,7 +80,7 @@ class Comparison:
         self._first, self._target_end = pairs.sources[0], pairs.target
         self.total = pairs.source - self._first
         self.done = 0
-        """Both count offsets of the source."""
+        """`total` and `done` count offsets of the source."""
         self._target_first = pairs.targets[0]
 
     def run(self) -> Work[None]:

@@ -25,7 +25,7 @@ HAS_MEMBERS: Final = "it has members in the target, so its offsets there stay as
 class GroupResult(msgspec.Struct):
     name: str
     offsets: int = 0
-    """In how many partitions the group is at the same record as in the source."""
+    """The number of partitions in which the group is at the same record as in the source."""
     note: str = ""
     is_missing: bool = False
     """Whether an offset could not be copied, so that the group would begin at another record."""

@@ -35,7 +35,7 @@ PATIENCE: Final = Patience(request_ms=30_000, topic_ms=5_000, metadata_ms=5_000)
 GIVE_UP_MS: Final = 120_000
 RETRY_MS: Final = 100
 IN_FLIGHT_MAX: Final = 2
-"""Requests of one kind to one broker."""
+"""A link has at most this many unanswered requests of one kind at one broker."""
 
 TEMPORARY: Final = ASK_AGAIN | {ErrorCode.INCONSISTENT_TOPIC_ID, ErrorCode.UNSTABLE_OFFSET_COMMIT}
 DENIED: Final = frozenset(
@@ -82,9 +82,9 @@ class Link:
         self._coordinator = NO_LEADER
         self._is_finding = False
         self._unwritten: dict[TopicPartition, tuple[int, int, int]] = {}
-        """(first time, last time, error code) of the partitions whose batches fail."""
+        """Each partition whose batches fail has the first time, the last time and the error."""
         self._failing_since_ms: int | None = None
-        """Since when questions have failed, and none was answered."""
+        """The time since which all questions have failed; None after an answer."""
 
     def ask(self, kind: Kind, tp: TopicPartition, argument: Any = None) -> Call:
         """The result is the partition's part of the response. Only that of a Produce may have an
@@ -102,7 +102,7 @@ class Link:
             yield call
 
     def partitions(self, topic: str) -> int:
-        """0 if the topic does not exist, or is hidden from this user."""
+        """The number of partitions; 0 if the topic does not exist, or is hidden from this user."""
         view = self.exchange.topics[topic]
         return 0 if view.error else len(view.leaders)
 

@@ -92,7 +92,7 @@ class Masks:
         return [f"{rule} of [{printable(rule.topics)}]" for rule in unused]
 
     def _rules_of(self, topic: str) -> list[_Rule]:
-        """Of several rules for one field, the last one counts."""
+        """The rules for a topic. If a field has several, the last one counts."""
         rules = {rule.path: rule for rule in self._rules if fnmatchcase(topic, rule.topics)}
         return self._topics.setdefault(topic, list(rules.values()))
 

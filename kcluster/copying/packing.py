@@ -22,7 +22,7 @@ from kcluster.wire.records import (
 )
 
 BATCH_BYTES_MAX: Final = 1 << 20
-"""Just below the default of `max.message.bytes`."""
+"""The largest batch that the copy builds. The default of `max.message.bytes` is just above it."""
 PASS_BYTES_MIN: Final = 48 << 10
 """Smaller batches are joined, because a request carries only one batch of a partition."""
 FRAMING_BYTES_MAX: Final = 32

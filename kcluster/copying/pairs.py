@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 PAIRS_MAX: Final = 32
-"""They need less than 1,500 bytes. Brokers allow 4,096 (`offset.metadata.max.bytes`)."""
+"""This many pairs need less than 1,500 bytes. Brokers allow 4,096 (`offset.metadata.max.bytes`)."""
 
 FIRST_PRODUCER_ID: Final = 0x6B63 << 48
 """Brokers count the producer ids that they give from 0 on, and never come near this one."""
@@ -36,7 +36,7 @@ class Pairs(msgspec.Struct, omit_defaults=True):
     origin: Origin
     sources: list[int]
     targets: list[int]
-    """Both ascend. The first pair is where the copy began, and the last is where it goes on."""
+    """Both lists ascend. The copy began at the first pair, and goes on at the last one."""
     since_ms: int | None = None
     """The time that `Selection.since_ms` had in the first run."""
     overtaken: int = 0
@@ -44,7 +44,7 @@ class Pairs(msgspec.Struct, omit_defaults=True):
 
     @staticmethod
     def parse(text: str | None) -> Pairs | None:
-        """None for a text that no copy has written."""
+        """Read the result of `text`. Returns None for a text that no copy has written."""
         try:
             pairs = msgspec.json.decode(text or "", type=Pairs)
         except msgspec.DecodeError:

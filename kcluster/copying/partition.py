@@ -30,7 +30,7 @@ SAVE_RECORDS: Final = 50_000
 SAVE_MS: Final = 1_000
 """The pairs are saved after so many records, or after this time if they have changed."""
 RENEW_MS: Final = 3_600_000
-"""They are saved after this time in any case, because committed offsets expire."""
+"""The pairs are saved after this time in any case, because committed offsets expire."""
 
 TOO_LARGE: Final = frozenset({ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE})
 OVERTAKEN: Final = frozenset(
@@ -45,7 +45,7 @@ class PartitionCopy:
         self.source, self.target, self.task = source, target, task
         self.tp = TopicPartition(task.name, index)
         self.pairs: Pairs | None = None
-        """None until they are loaded, or the copy has begun."""
+        """The pairs are None until they are loaded, or until the copy has begun."""
         self.translated: dict[int, int] = {}
         """The last offsets that were translated by reading, as further pairs."""
         self.start = self.end = 0
@@ -54,7 +54,7 @@ class PartitionCopy:
         self.records = self.bytes = 0
         self.stopped: Finding | None = None
         self.is_ending = False
-        """Set to end the work after the batch that is on its way."""
+        """When this is true, the work ends after the batch that is in flight."""
         self.is_certain = False
         """Whether the last pair is known to be at the end of the target."""
         self._scheduler = scheduler
@@ -64,7 +64,7 @@ class PartitionCopy:
         self._bytes_max = BATCH_BYTES_MAX
         self._saved, self._saved_ms = (-1, -1), 0
         self._in_doubt: tuple[int, int, int] | None = None
-        """(the target's offset after it, records, bytes) of a batch without an answer."""
+        """A batch that got no answer: the target's offset after it, its records and its bytes."""
         self._failing_since_ms: int | None = None
 
     @property

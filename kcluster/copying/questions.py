@@ -23,9 +23,9 @@ REQUEST_BYTES: Final = 4 << 20
 PRODUCE_MS: Final = 20_000
 
 Questions = Mapping[str, list[tuple[int, Any]]]
-"""(partition, argument) by topic."""
+"""Each topic has a list of partitions, each with the argument of its question."""
 Answers = Iterator[tuple[str | bytes, int, Any]]
-"""(name or id of the topic, partition, answer)."""
+"""Each answer comes with the name or id of its topic, and with its partition."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -30,7 +30,7 @@ OUT_OF_RANGE_MAX: Final = 20
 
 
 def digest(record: Record, *, has_time: bool = True) -> int:
-    """Equal for records with equal content, within one process."""
+    """A hash of the content of a record. It can be compared only within one process."""
     return hash((has_time and record.timestamp, record.key, record.value, *record.headers))
 
 
@@ -97,13 +97,13 @@ class Reader:
         self.position = start
         """The offset after the batches that were returned or skipped."""
         self.end = end
-        """Exclusive."""
+        """The reader returns no record from this offset on."""
         self.fetches_left = -1
-        """It ends after so many responses. Negative for no limit."""
+        """The reader ends after this many responses. A negative number means no limit."""
         self.trimmed = 0
         """How many offsets were skipped because they are below the log start offset."""
         self.absent = 0
-        """The same, together with the offsets that compaction has removed."""
+        """The sum of `trimmed` and the number of offsets that compaction has removed."""
         self._link, self._tp, self._rule = link, tp, rule
         self._takes_all = rule == ALL
         self._batches: Iterator[Batch] = iter(())

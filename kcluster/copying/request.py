@@ -31,14 +31,14 @@ class Side:
 @dataclass(frozen=True, slots=True)
 class Request:
     topics: Sequence[str] = ()
-    """Without any, all topics except internal ones."""
+    """If this is empty, all topics except internal ones are copied."""
     selection: Selection = field(default_factory=Selection)
     since: str = ""
     """The time as it was given, such as 1h. Unlike `Selection.since_ms`, it is the same when a copy
     goes on after an interruption."""
     mask: Path | None = None
     replicas: int | None = None
-    """Of the topics that are created; None for as many as in the source."""
+    """The replication factor of new topics. With None, they get that of the source."""
     settings: Mapping[str, str] = field(default_factory=dict)
     """The topics of the target get these in place of the values of the source."""
     has_acls: bool = False

@@ -56,12 +56,12 @@ class Plan(msgspec.Struct):
     masks: list[str] = []
     """`schemas` and `masks` are sentences."""
     acls: int | None = None
-    """None if no ACLs are copied."""
+    """The number of ACLs; None if they are not copied."""
     users_to_create: list[str] = []
     notes: list[Problem] = []
     """What is left out, apart from the notes of the topics."""
     refusals: list[Problem] = []
-    """With any of these, nothing is written."""
+    """If the plan has a refusal, the copy writes nothing."""
 
 
 class Result(msgspec.Struct):
@@ -69,7 +69,7 @@ class Result(msgspec.Struct):
     """False if the copy was interrupted."""
     records: int = 0
     bytes: int = 0
-    """Both count what this run has written."""
+    """`records` and `bytes` count what this run has written."""
     groups: list[GroupResult] = []
     notes: list[Problem] = []
     differences: list[Problem] = []
@@ -79,10 +79,10 @@ class Watcher:
     """Is told how a copy goes on, and can end it. A subclass overrides what it needs."""
 
     def copied(self, progress: Progress) -> None:
-        """Called several times a second."""
+        """The copy calls this several times a second while it writes records."""
 
     def compared(self, progress: Progress) -> None:
-        """The same during the comparison."""
+        """The copy calls this while it compares both sides."""
 
     def note(self, problem: Problem) -> None:
         """Something has happened that should be known before the end."""

@@ -40,10 +40,10 @@ class _Version(msgspec.Struct, frozen=True):
 @dataclass(frozen=True, slots=True)
 class _Subject:
     versions: frozenset[int]
-    """With the soft-deleted ones."""
+    """The numbers of all versions, including the soft-deleted ones."""
     live: frozenset[int]
     level: str | None
-    """Its own level of compatibility."""
+    """The subject's own level of compatibility, if it has one."""
 
 
 class SchemaCopy:

@@ -14,9 +14,9 @@ class Selection:
     """Which records of a topic are copied. Without any value, all committed ones."""
 
     last: int | None = None
-    """Only so many of the newest records of the topic, of all its partitions together."""
+    """Only this many of the newest records are copied, counted over all partitions of the topic."""
     since_ms: int | None = None
-    """Only records with this timestamp or a later one."""
+    """Only records with this timestamp or a later one are copied."""
     keys: frozenset[bytes] = frozenset()
     sample: float | None = None
     """The share of the keys, between 0 and 1. Each topic and each run chooses the same keys."""
@@ -39,10 +39,10 @@ class TopicTask:
 class Progress:
     records: int
     bytes: int
-    """Both count what this run has written, and the target has acknowledged."""
+    """`records` and `bytes` count what the target has acknowledged in this run."""
     offsets_done: int
     offsets_total: int
-    """Offsets of the source, with those of earlier runs."""
+    """These two fields count offsets of the source, including those of earlier runs."""
 
 
 @dataclass(frozen=True, slots=True)

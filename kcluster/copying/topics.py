@@ -35,10 +35,10 @@ V = TypeVar("V")
 class TopicPlan(msgspec.Struct):
     name: str
     id: str
-    """In the source."""
+    """The id that the topic has in the source."""
     partitions: int
     replicas: int
-    """In the target."""
+    """The replication factor that the topic has in the target."""
     partitions_before: int
     """How many the topic has in the target before the copy; 0 if it has to be created."""
     offsets: int = 0
@@ -47,7 +47,7 @@ class TopicPlan(msgspec.Struct):
     settings: Values = {}
     """What the topic gets when the copy is complete."""
     settings_reset: list[str] = []
-    """These get the target's defaults again when the copy is complete."""
+    """These settings get the target's defaults again when the copy is complete."""
     notes: list[str] = []
     refusal: str = ""
     """Why the topic cannot be copied."""
@@ -161,7 +161,7 @@ class Topics:
         return after
 
     def _accepted(self, plan: TopicPlan, values: Values) -> Values:
-        """Those of these settings that the target allows. The plan gets a note about the others."""
+        """Return the settings that the target allows. The plan gets a note about the others."""
         validate = self._validate_change if plan.partitions_before else self._validate_new
         refused = _refused(values, lambda some: validate(plan, some))
         for name, error in refused.items():
@@ -294,7 +294,7 @@ def _known(plan: TopicPlan) -> Operation[None]:
 
 
 def _configs(admin: Admin, topic: str) -> list[Config] | None:
-    """None if this user may not read the settings of the topic."""
+    """The settings of a topic; None if this user may not read them."""
     try:
         return admin.configs(topic)
     except ApiError as error:

@@ -16,7 +16,7 @@ from kcluster.wire.records import Record
 
 
 def translate(copy: PartitionCopy, offset: int) -> Work[int | None]:
-    """None if the copy has not reached this offset."""
+    """The target's offset for one of the source; None if the copy has not reached it."""
     pairs = copy.pairs
     if pairs is None or offset > pairs.source:
         return None

@@ -27,7 +27,7 @@ MEMBER_CHANGES = {
     ),
     t.MemberChange.CAME_BACK: "came back as a static member",
 }
-"""By the `change` of a trace. Its `waited_ms` takes the place of the braces."""
+"""The text for each `change` of a trace. The trace's `waited_ms` takes the place of the braces."""
 
 RANGES_SHOWN = 8
 """How many ranges of partitions a text names. The other partitions are counted."""
@@ -53,7 +53,7 @@ def member_text(trace: t.MemberChanged) -> str:
 
 
 def move_text(trace: t.PartitionsMoved) -> str:
-    """Such as "orders-0..2,5 went from a to b, unread for 12 ms"."""
+    """Describe a move, as in "orders-0..2,5 went from a to b, unread for 12 ms"."""
     ranges = consecutive(trace.partitions)[:RANGES_SHOWN]
     numbers = ",".join(f"{low}..{high}" if low < high else str(low) for low, high in ranges)
     what = f"{trace.of_topic}-{numbers}"

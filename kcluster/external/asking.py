@@ -33,7 +33,7 @@ class Ask(NamedTuple):
     entries: int = 0
     """The number of partitions or the like in the response. Each adds 1 ms to the timeout."""
     broker: int | None = None
-    """None for the broker to which the question is put."""
+    """The broker that gets the request. None means the one to which the question is put."""
 
 
 Question = Generator[Ask, Any, None]

@@ -61,7 +61,7 @@ class _Group:
 class Groups:
     _groups: dict[str, _Group] = field(default_factory=dict)
     _due_ms: dict[int, int] = field(default_factory=dict)
-    """By the brokers that have listed their groups before."""
+    """The time of the next look at each broker that has listed its groups before."""
 
     def question(self, known: Known, id: int) -> Question:
         if known.now_ms < self._due_ms.get(id, 0):

@@ -31,7 +31,7 @@ class Partition:
     """When `high_watermark` arrived."""
     records_per_s: float | None = None
     ends: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """(log end offset, number of the round that asked for it), by broker."""
+    """Each broker has its log end offset here, with the number of the round that asked for it."""
     lags: dict[int, int] = field(default_factory=dict)
     sizes: dict[int, int] = field(default_factory=dict)
     elr: list[int] = field(default_factory=list)
@@ -50,7 +50,7 @@ class Topic:
     """Zeros when the cluster has no topic ids."""
     partitions: dict[int, Partition] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
-    """Those that the topic has itself."""
+    """The settings that the topic has itself, without the defaults of brokers."""
     min_isr: int | None = None
     settings_due_ms: int = 0
     hides_settings: bool = False
@@ -83,7 +83,7 @@ class Known:
         self.now_ms = 0
         """The monotonic time, which `rounds` sets before it continues a question."""
         self.cluster_id: str | None = None
-        """None before the first Metadata response."""
+        """The id is None before the first Metadata response."""
         self.brokers: dict[int, Broker] = {}
         self.topics: dict[str, Topic] = {}
         self.partitions: list[Partition] = []

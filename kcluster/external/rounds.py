@@ -33,7 +33,7 @@ class Part:
     name: str
     question: Callable[[Known, int], Question]
     looks: int = 1
-    """It is asked once in so many looks at the metadata."""
+    """The question is asked once in this many looks at the metadata."""
     is_of_each_broker: bool = False
     is_quick: bool = False
     """Whether it uses the first connection."""
@@ -62,7 +62,7 @@ PARTS: Final = (
 class _Job:
     part: Part
     broker: int | None
-    """None for any broker."""
+    """The broker to ask; None if any broker can answer."""
     due_ms: int = 0
     is_wanted: bool = True
     """Whether it has to begin once more before the state is complete."""
@@ -163,7 +163,7 @@ class Rounds:
             job.due_ms, job.is_wanted = 0, True
 
     def _broker_for(self, job: _Job) -> int | None:
-        """None while the job has nobody to ask."""
+        """The broker that a job asks now; None while no suitable broker answers."""
         known = self.known
         if job is self._metadata:
             return self._informant

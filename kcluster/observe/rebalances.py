@@ -44,7 +44,7 @@ class Step(msgspec.Struct, frozen=True):
     member_id: str = ""
     detail: str = ""
     waited_ms: int = -1
-    """These four are those of `MemberChanged`."""
+    """The last four fields have the values of the trace `MemberChanged`."""
 
 
 class Move(msgspec.Struct, frozen=True):
@@ -67,7 +67,7 @@ class Entry(msgspec.Struct):
     """rebalance; or restart (of a static member, without a rebalance), coordinator or deleted."""
     at_ms: int
     ended_ms: int | None = None
-    """None when no end is stored."""
+    """The wall clock time of the end; None when no end is stored."""
     generation: int | None = None
     """The generation or group epoch that it has led to."""
     members: int | None = None

@@ -74,7 +74,7 @@ def find(subjects: Subjects, new: Candidate, versions: Sequence[Version]) -> Ver
 
 
 def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None:
-    """The same without parsing, for a text that another registry accepts and this one does not."""
+    """Find a version by its exact text, which may be one that only another registry accepts."""
     wanted = given.schema, given.type, given.references or ()
     same = [each for each in versions if (each.schema, each.type, each.references or ()) == wanted]
     return same[-1] if same else None

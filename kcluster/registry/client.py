@@ -142,7 +142,7 @@ class RegistryClient:
         return sorted(self.ask(list[int], "GET", f"{subject_path(subject)}/versions"))
 
     def version(self, subject: str, version: int | None = None, *, deleted: bool = False) -> Entry:
-        """Without `version`, the latest one. With `deleted`, also a soft-deleted one."""
+        """Fetch a version, by default the latest. `deleted` also finds a soft-deleted one."""
         path = f"{subject_path(subject)}/versions/{'latest' if version is None else version}"
         return self.ask(Entry, "GET", path + "?deleted=true" * deleted)
 

@@ -34,11 +34,11 @@ class Entry(NamedTuple):
 class Key(msgspec.Struct, omit_defaults=True, kw_only=True):
     keytype: str
     subject: str | None = None
-    """None for the level or the mode of the whole registry."""
+    """The subject is None in the key of the level or the mode of the whole registry."""
     version: int | None = None
     magic: int | None = None
     seq: int | None = None
-    """Only from Redpanda: the offset at which the writer expected this record."""
+    """Only Redpanda writes this: the offset at which the writer expected the record."""
 
 
 class Reference(msgspec.Struct, frozen=True, gc=False):

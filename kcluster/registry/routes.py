@@ -25,7 +25,7 @@ class Needs(enum.Enum):
 
     NOTHING = enum.auto()
     KNOWN = enum.auto()
-    """It reads what does not change once it exists, so memory can serve when brokers are down."""
+    """The route reads what never changes, so it is answered from memory while brokers are down."""
     CURRENT = enum.auto()
     WRITE = enum.auto()
 

@@ -97,7 +97,7 @@ class SchemaFiles:
         of the given files say."""
         self._client = client
         self._files: dict[Path, _File] = {}
-        """By their absolute paths. Each comes after the files to which it refers."""
+        """The files by their absolute paths. Each comes after the files to which it refers."""
         places: dict[Path, _Place] = {}
         for path in paths:
             if path.is_dir():

@@ -117,7 +117,7 @@ class _Input(io.RawIOBase):
         self._connection = connection
         self.deadline = Deadline(IDLE_MS)
         self.head_bytes_left: int | None = None
-        """None while a body is read."""
+        """The bytes that the path and the headers may still have; None while a body is read."""
 
     def readable(self) -> bool:
         return True

@@ -114,7 +114,7 @@ class Store:
                 return decision.answer
 
     def _append(self, at: Position, entries: Sequence[Entry], deadline: Deadline) -> bool:
-        """False if another batch came first, so that the request has to be decided again."""
+        """Write the records. Returns False if another batch came first; decide again then."""
         offset = self._do(self._topic.append(at, entries, time.time_ns() // 1_000_000), deadline)
         if offset is None:
             return False

@@ -18,7 +18,7 @@ from kcluster.registry.parsed import ParsedSchemas
 from kcluster.registry.records import Config, Entry, Version
 
 LATEST: Final = -1
-"""In place of a version number: the highest one."""
+"""This number stands for the highest version of a subject."""
 
 LEVELS: Final = (
     "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL",
@@ -43,7 +43,7 @@ class Subjects:
         """The value of the record with HIGHEST_ID_KEY."""
         self.configs: dict[str | None, Config] = {}
         self.modes: dict[str | None, str] = {}
-        """Both by subject; None stands for the whole registry."""
+        """`configs` and `modes` have subjects as keys. None stands for the whole registry."""
         self.parsed = ParsedSchemas(self.at)
         self._subjects: dict[str, dict[int, Version]] = {}
         self._by_id: dict[int, dict[Place, None]] = {}
@@ -160,7 +160,7 @@ class Subjects:
         return [found[number] for number in sorted(found) if deleted or not found[number].deleted]
 
     def existing(self, subject: str, *, deleted: bool = False) -> list[Version]:
-        """The same, but raises RegistryError if there is none."""
+        """Return the same as `versions`, but raise RegistryError if there is no version."""
         if found := self.versions(subject, deleted=deleted):
             return found
         raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")

@@ -47,11 +47,11 @@ class Position:
     """How far a reader has come."""
 
     topic_id: TopicId | None = None
-    """None if the topic does not exist."""
+    """The id of the topic; None if it does not exist."""
     offset: int = 0
     """The next offset to read."""
     leader_epoch: int = -1
-    """That of the last batch that was read."""
+    """The leader epoch of the last batch that was read."""
     sequence: int = 0
     """The sequence number of the next append."""
 

@@ -49,7 +49,7 @@ class Undecodable(KclusterError):
 @dataclass(frozen=True, slots=True)
 class Decoded:
     value: object
-    """It is made of what JSON can have."""
+    """The value consists only of the types that JSON has."""
     schema: Schema
     id: int | str
     """The id of the schema, or its GUID as a text."""
@@ -116,7 +116,7 @@ class Values:
     def decode(
         self, content: bytes | None, headers: Sequence[Header] = (), *, is_key: bool = False
     ) -> Decoded | None:
-        """None if the key or value names no schema. Raises Undecodable."""
+        """Decode a key or a value. Returns None if it names no schema. Raises Undecodable."""
         if content is None:
             return None
         header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER) if headers else None

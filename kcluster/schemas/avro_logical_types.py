@@ -28,7 +28,7 @@ _KINDS: Final = {
 
 
 def logical_type(node: Type) -> str:
-    """Its name, or "" if the type has none that is shown as text."""
+    """The name of the logical type of a node; "" if it has none that is shown as text."""
     name = node.properties.get("logicalType")
     if not isinstance(name, str) or node.kind not in _KINDS.get(name, ()):
         return ""

@@ -44,7 +44,7 @@ class Type:
     is_error: bool = False
     doc: str | None = None
     aliases: list[str] = field(default_factory=list)
-    """Full names."""
+    """The aliases are full names."""
     properties: dict[str, Any] = field(default_factory=dict)
     """The attributes that have no meaning for the encoding, such as `logicalType`."""
     inner: list[Type] = field(default_factory=list)

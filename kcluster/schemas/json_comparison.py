@@ -77,7 +77,7 @@ class _Shape:
 
     @cached_property
     def key(self) -> int:
-        """Equal for shapes with the same text."""
+        """A hash that is equal for shapes with the same text."""
         return hash((self.kind, repr(self.node.source)))
 
     @cached_property

@@ -21,7 +21,7 @@ ENTRIES_MAX = 100
 """The page has at most this many rebalances, the newest ones."""
 
 STYLES = {"head": "label", "late": "bad", "move": "", "step": "", "summary": "warn"}
-"""By the kind of a line."""
+"""The style of each kind of line."""
 
 
 class GroupJournal:

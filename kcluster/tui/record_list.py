@@ -74,7 +74,7 @@ class RecordList(ListPage[Seen]):
         """Whether the page has said why a record is not decoded."""
         self._has_begun = False
         self._key_width, self._headers_width = KEY_MIN, 0
-        """They only grow, so that the columns do not move while records arrive."""
+        """The widths only grow, so that the columns do not move while records arrive."""
         self._next: Read | None = None
         """What the thread reads next."""
         self._is_reading = False

@@ -43,7 +43,7 @@ class Searched:
     error: ErrorCode = ErrorCode.NONE
     """Why the last range could not be read."""
     is_waiting: bool = False
-    """It is not read before the next snapshot."""
+    """Whether the partition has to wait for the next snapshot before it is read again."""
 
 
 class RecordMatches:
