@@ -105,6 +105,11 @@ class ApiError(KclusterError):
         self.code = code
         self.message = message
 
+    @property
+    def with_code(self) -> str:
+        """The name of the code, followed by the message if that says more."""
+        return f"{self.code.name}: {self}" if str(self) != self.code.name else str(self)
+
 
 class TransactionAborted(ApiError):
     """A transaction of a producer was aborted, or could not begin. Consumers with the isolation
@@ -281,6 +286,17 @@ class ErrorCode(enum.IntEnum):
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131
     STREAMS_TOPOLOGY_FENCED = 132
     SHARE_SESSION_LIMIT_REACHED = 133
+
+
+DENIALS = frozenset(
+    {
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode.GROUP_AUTHORIZATION_FAILED,
+        ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+        ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    }
+)
+"""With these codes, a broker says that its ACLs do not let the user do something."""
 
 
 def error_name(code: int) -> str:

@@ -89,6 +89,13 @@ def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{ending}"
 
 
+def first_names(names: Iterable[str], most: int) -> str:
+    """List at most `most` names for users, and count the others: "a, b and 3 more"."""
+    every = list(names)
+    more = f" and {len(every) - most:,} more" if len(every) > most else ""
+    return ", ".join(every[:most]) + more
+
+
 def deleted_unread(count: int) -> str:
     """The sentence about records that retention or `topic trim` has taken from a reader."""
     were, they = ("was", "it") if count == 1 else ("were", "they")

@@ -12,7 +12,7 @@ from kcluster.copying.request import Request
 from kcluster.copying.run import Plan, Problem, Result, Watcher
 from kcluster.copying.task import Progress
 from kcluster.errors import UsageError
-from kcluster.model import counted, printable
+from kcluster.model import counted, first_names, printable
 
 LIVE_S: Final = 0.25
 LOGGED_S: Final = 5.0
@@ -92,8 +92,7 @@ def _show(verdict: str, problems: Iterable[Problem]) -> None:
 
 
 def _some(names: Sequence[str]) -> str:
-    more = f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
-    return ", ".join(names[:NAMED_MAX]) + more
+    return first_names(names, NAMED_MAX)
 
 
 class Meter(Watcher):

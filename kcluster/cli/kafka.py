@@ -84,7 +84,7 @@ def groups_of(
         except ApiError as error:
             raise UsageError(
                 f"the request about {subject} failed",
-                f"{error.code.name}: {error}" if str(error) != error.code.name else str(error),
+                error.with_code,
                 f"kcluster status{where(cluster, bootstrap) or f' -c {cluster}'}",
                 EXIT_TIMED_OUT if error.code is ErrorCode.REQUEST_TIMED_OUT else 1,
             ) from None

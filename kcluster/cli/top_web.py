@@ -13,6 +13,7 @@ import sys
 from kcluster import interpreter
 from kcluster.cli import output
 from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.model import address_text
 
 LOOPBACK = "127.0.0.1"
 
@@ -39,7 +40,7 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
         server = Server(command, host, title=f"kcluster top: {name}", is_read_only=is_read_only)
 
         def announce() -> None:
-            output.data(f"http://{f'[{host}]' if ':' in host else host}:{port}/{server.token}")
+            output.data(f"http://{address_text(host, port)}/{server.token}")
             may = "read all records" if is_read_only else "do all that the screen can do"
             output.note(f"open this address in a browser; whoever has it can {may}")
             if not bound.is_loopback:

@@ -25,7 +25,7 @@ from kcluster.copying.questions import (
     by_partition,
 )
 from kcluster.copying.work import Call, Stopped, Work
-from kcluster.errors import ErrorCode, error_name
+from kcluster.errors import DENIALS, ErrorCode, error_name
 from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kcluster.wire.messages.produce import PartitionProduceResponse
@@ -38,13 +38,6 @@ IN_FLIGHT_MAX: Final = 2
 """A link has at most this many unanswered requests of one kind at one broker."""
 
 TEMPORARY: Final = ASK_AGAIN | {ErrorCode.INCONSISTENT_TOPIC_ID, ErrorCode.UNSTABLE_OFFSET_COMMIT}
-DENIED: Final = frozenset(
-    {
-        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
-        ErrorCode.GROUP_AUTHORIZATION_FAILED,
-        ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
-    }
-)
 AGAIN: Final = "the same command goes on where this one has stopped"
 
 
@@ -166,7 +159,7 @@ class Link:
     def _obstacle(self, question: _Question) -> Stopped | None:
         topic = question.tp.topic
         view = self.exchange.topics[topic]
-        if view.error in DENIED:
+        if view.error in DENIALS:
             return self._refusal(question.kind, view.error)
         if view.error and self.exchange.is_missing(view, self.now_ms):
             return Stopped(f"the topic was deleted in {self.name}")
@@ -184,7 +177,7 @@ class Link:
         return Stopped(f"{self.name} has not answered for {GIVE_UP_MS // 1000} s: {why}", AGAIN)
 
     def _refusal(self, kind: Kind, code: int) -> Stopped:
-        if code in DENIED:
+        if code in DENIALS:
             return Stopped(f"{self.name} does not let this user {kind.action}")
         return Stopped(f"{self.name} answers {error_name(code)} to a request to {kind.action}")
 
@@ -250,7 +243,7 @@ class Link:
         """`code` is the error of the whole request, and counts if `answer` is None."""
         kind = question.kind
         code = code if answer is None else answer.error_code
-        if kind is PRODUCE and code not in DENIED:
+        if kind is PRODUCE and code not in DENIALS:
             first_ms, _, _ = self._unwritten.pop(question.tp, (now_ms, now_ms, code))
             if code in TEMPORARY:
                 self._unwritten[question.tp] = (first_ms, now_ms, code)

@@ -32,7 +32,7 @@ from kcluster.copying.resuming import DELETE_IT
 from kcluster.copying.schemas import SchemaCopy
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.topics import TopicPlan, Topics, final_options, is_internal
-from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, ApiError, ErrorCode, UsageError
+from kcluster.errors import DENIALS, EXIT_UNKNOWN, EXIT_USAGE, ApiError, ErrorCode, UsageError
 from kcluster.model import counted, printable
 from kcluster.wire.messages.create_acls import AclCreation
 
@@ -220,7 +220,7 @@ class Copy:
         try:
             return groups.read(self._source, {each.name for each in self.plan.topics})
         except ApiError as error:
-            if not error.code.name.endswith("AUTHORIZATION_FAILED"):
+            if error.code not in DENIALS:
                 raise
             note(Problem("groups", f"not copied, since this user may not read them: {error}"))
             return {}
@@ -409,5 +409,4 @@ def _explained(what: str) -> Iterator[None]:
     try:
         yield
     except ApiError as error:
-        why = f"{error.code.name}: {error}" if str(error) != error.code.name else str(error)
-        raise UsageError(what, printable(why)) from None
+        raise UsageError(what, printable(error.with_code)) from None

@@ -20,13 +20,11 @@ from kcluster.errors import UsageError
 from kcluster.model import counted, printable
 from kcluster.registry.client import Entry, Refused, RegistryClient, subject_path
 from kcluster.registry.errors import Code
+from kcluster.registry.records import Place
 from kcluster.schemas.schema import InvalidSchema
 
 _RECORD_NAME: Final = re.compile(r"(?!\d)[\w.]+(?<!\.proto)")
 """The full name of a record type, which Confluent's RecordNameStrategy uses as the subject."""
-
-_Place = tuple[str, int]
-"""A subject and the number of a version."""
 
 
 class _Version(msgspec.Struct, frozen=True):
@@ -54,7 +52,7 @@ class SchemaCopy:
     ) -> None:
         """Without `topics`, all subjects are copied."""
         self._source, self._target, self._topics = source, target, topics
-        self._entries: dict[_Place, Entry] = {}
+        self._entries: dict[Place, Entry] = {}
         self._notes: dict[str, None] = {}
         self._done: dict[str, _Subject] = {}
         """The subjects as the source had them when they were last copied."""
@@ -205,7 +203,7 @@ class SchemaCopy:
         self.conflicts = [printable(text) for text in dict.fromkeys(self._conflicts())]
         """Why the target cannot take the schemas with their ids. Then nothing is written."""
 
-    def _references_first(self) -> list[_Place]:
+    def _references_first(self) -> list[Place]:
         places = [(name, number) for name, each in self._wanted.items() for number in each.versions]
         needs = {
             place: [(each.subject, each.version) for each in self._entries[place].references or ()]

@@ -9,20 +9,12 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final, NamedTuple
 
-from kcluster.errors import ErrorCode, error_name
+from kcluster.errors import DENIALS, ErrorCode, error_name
 from kcluster.wire.message import Message
 
 REFUSED_MS: Final = 600_000
 """A refused request is repeated after this time. Each denial is a line in the broker's log."""
 
-DENIALS: Final = frozenset(
-    {
-        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
-        ErrorCode.GROUP_AUTHORIZATION_FAILED,
-        ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
-        ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-    }
-)
 REFUSALS: Final = frozenset(
     {ErrorCode.UNSUPPORTED_VERSION, ErrorCode.INVALID_REQUEST, ErrorCode.POLICY_VIOLATION}
 )

@@ -6,8 +6,8 @@ from collections import Counter
 from typing import Final
 
 from kcluster.client_core.operations import TOPIC
+from kcluster.errors import DENIALS
 from kcluster.external.asking import (
-    DENIALS,
     REFUSALS,
     REFUSED_MS,
     Ask,

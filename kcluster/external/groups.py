@@ -13,10 +13,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from kcluster.errors import RemoteProtocolError
-from kcluster.external.asking import DENIALS, REFUSED_MS, Ask, Question, check, lacks
+from kcluster.errors import DENIALS, RemoteProtocolError
+from kcluster.external.asking import REFUSED_MS, Ask, Question, check, lacks
 from kcluster.external.known import Known
-from kcluster.model import counted
+from kcluster.model import counted, first_names
 from kcluster.wire import consumer_protocol
 from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from kcluster.wire.messages.describe_groups import DescribedGroupMember, DescribeGroupsRequest
@@ -178,6 +178,4 @@ def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[st
 
 
 def _some(names: Iterable[str]) -> str:
-    every = list(names)
-    more = len(every) - NAMED_MAX
-    return ", ".join(every[:NAMED_MAX]) + (f" and {more:,} more" if more > 0 else "")
+    return first_names(names, NAMED_MAX)

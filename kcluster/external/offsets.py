@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from kcluster.client_core.operations import CONSUMER, EARLIEST, LATEST
-from kcluster.errors import ErrorCode
-from kcluster.external.asking import DENIALS, Ask, Question, Refused, check, lacks
+from kcluster.errors import DENIALS, ErrorCode
+from kcluster.external.asking import Ask, Question, Refused, check, lacks
 from kcluster.external.known import Known, Partition
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Callable
 from typing import Final
 
-from kcluster.registry.records import Reference, Version
+from kcluster.registry.records import Place, Reference, Version
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
 
 REFERENCES_MAX: Final = 1000
@@ -20,16 +20,14 @@ to, because it keeps their parsed schemas in memory."""
 ENTRY_BYTES: Final = 1000
 """What each schema in the cache counts in addition to its text."""
 
-_Place = tuple[str, int]
-
 
 class ParsedSchemas:
-    def __init__(self, version_at: Callable[[_Place], Version | None]) -> None:
+    def __init__(self, version_at: Callable[[Place], Version | None]) -> None:
         self._version_at = version_at
-        self._cache: dict[_Place, tuple[Schema, int]] = {}
+        self._cache: dict[Place, tuple[Schema, int]] = {}
         """Schemas with their sizes. The one that was used last comes last."""
         self._cached_bytes = 0
-        self._digests: dict[tuple[_Place, bool], bytes] = {}
+        self._digests: dict[tuple[Place, bool], bytes] = {}
         """Hashes of the canonical and the normalized text of versions that were compared."""
 
     def forget(self) -> None:
@@ -66,8 +64,8 @@ class ParsedSchemas:
         return self._digests[key] == _digest(text)
 
     def _with_references(self, root: Version) -> tuple[Schema, int]:
-        parsed: dict[_Place, Schema] = {}
-        sizes: dict[_Place, int] = {}
+        parsed: dict[Place, Schema] = {}
+        sizes: dict[Place, int] = {}
 
         def parse_one(version: Version) -> Schema:
             if version.type not in SchemaType.__members__:
@@ -93,8 +91,8 @@ class ParsedSchemas:
     def _referenced(self, root: Version) -> list[Version]:
         """All versions that `root` needs, each after those that it needs itself."""
         found: list[Version] = []
-        depths: dict[_Place, int] = {}
-        path: list[_Place] = []
+        depths: dict[Place, int] = {}
+        path: list[Place] = []
 
         def depth_below(version: Version) -> int:
             depth = 0
@@ -121,23 +119,23 @@ class ParsedSchemas:
             raise InvalidSchema(f"its references have more than {REFERENCED_BYTES_MAX:,} bytes")
         return found
 
-    def _keep(self, place: _Place, schema: Schema, size: int) -> None:
+    def _keep(self, place: Place, schema: Schema, size: int) -> None:
         self._drop(place)
         while self._cache and self._cached_bytes + size > CACHE_BYTES_MAX:
             self._drop(next(iter(self._cache)))
         self._cache[place] = schema, size
         self._cached_bytes += size
 
-    def _drop(self, place: _Place) -> None:
+    def _drop(self, place: Place) -> None:
         _, size = self._cache.pop(place, (None, 0))
         self._cached_bytes -= size
 
 
-def _place(reference: Reference) -> _Place:
+def _place(reference: Reference) -> Place:
     return reference.subject, reference.version
 
 
-def _named(place: _Place) -> str:
+def _named(place: Place) -> str:
     subject, number = place
     return f"version {number} of the subject '{subject}'"
 

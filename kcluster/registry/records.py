@@ -18,6 +18,9 @@ NUMBER_MAX: Final = (1 << 31) - 1
 
 Number = Annotated[int, msgspec.Meta(ge=-1, le=NUMBER_MAX)]
 
+Place = tuple[str, int]
+"""A subject and the number of one of its versions."""
+
 HIGHEST_ID_KEY: Final = b'{"keytype":"NOOP", "magic":0}'
 """The key of the record with the highest id that was given out. Other registries read it as their
 NOOP key, and pass over the record. Because of the space, their own NOOP records do not replace it
@@ -67,7 +70,7 @@ class Version(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, ren
         return self.schema_type or "AVRO"
 
     @property
-    def place(self) -> tuple[str, int]:
+    def place(self) -> Place:
         return self.subject, self.version
 
     def global_id(self) -> str:

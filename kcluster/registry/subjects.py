@@ -15,7 +15,7 @@ from msgspec.json import decode
 from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.parsed import ParsedSchemas
-from kcluster.registry.records import Config, Entry, Version
+from kcluster.registry.records import Config, Entry, Place, Version
 
 LATEST: Final = -1
 """This number stands for the highest version of a subject."""
@@ -30,9 +30,6 @@ MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 K = TypeVar("K")
 M = TypeVar("M")
 V = TypeVar("V")
-
-Place = tuple[str, int]
-"""A subject and a version number."""
 
 
 class Subjects:

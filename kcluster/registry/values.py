@@ -41,6 +41,8 @@ PAUSE_FACTOR: Final = 20
 that is this many times as long, in which records with new ids stay undecoded. So neither random
 bytes nor a registry that does not answer hold up a reader for long."""
 
+_JSON: Final = msgspec.json.Encoder(decimal_format="number")
+
 
 class Undecodable(KclusterError):
     """Bytes name a schema, but cannot be decoded. The message says why."""
@@ -62,7 +64,7 @@ class Decoded:
 
     def json(self) -> bytes:
         try:
-            return msgspec.json.Encoder(decimal_format="number").encode(self.value)
+            return _JSON.encode(self.value)
         except UnicodeEncodeError:  # half of a surrogate pair, which JSON can only escape
             return json_text.write(self.value).encode()
 
