@@ -57,7 +57,7 @@ _target: tuple[str, ...] = ()
 _login: tuple[str, ...] = ()
 """The options of LOGIN of this command line, with their values."""
 _registry: tuple[str, ...] = ()
-"""The same for the options --registry..., without a sign-in in the URL."""
+"""The options --registry... of this command line, without a sign-in in the URL."""
 _is_saved = False
 """Whether -c has the saved name of a cluster that kcluster does not run."""
 

@@ -81,7 +81,7 @@ def registry_options(
         "--registry-password-file FILE", "File with the password of that user.", callback=_note
     ),
 ) -> None:
-    """Declares the options."""
+    """Declares the options of each command that has --registry."""
 
 
 def target(cluster: str, bootstrap: str | None) -> Target:
@@ -240,7 +240,7 @@ def _values(cluster: str) -> dict[str, Any]:
 
 
 def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
-    """The values of the options for the registry. Only the saved one gets a saved sign-in."""
+    """Return the options for the registry. A saved sign-in applies only to the saved URL."""
     if url is not None:
         return {"registry": url, **_given_for_registry}
     is_saved = command_hints.is_saved() and "client_config" not in _given

@@ -100,8 +100,8 @@ class Link:
         return 0 if view.error else len(view.leaders)
 
     def identity(self, topic: str) -> bytes:
-        """Differs between clusters, and after a topic was deleted and created again. Brokers
-        before Kafka 2.8 have no topic ids, and tell only the former."""
+        """Return the id of a topic, which changes when the topic is deleted and created again.
+        Brokers before Kafka 2.8 have no topic ids; the result is then the id of the cluster."""
         topic_id = self._ids.setdefault(topic, TopicId(self.exchange.topics[topic].topic_id))
         return self.exchange.cluster_id.encode() if topic_id == ZERO_TOPIC_ID else topic_id
 

@@ -76,7 +76,7 @@ class Result(msgspec.Struct):
 
 
 class Watcher:
-    """Is told how a copy goes on, and can end it. A subclass overrides what it needs."""
+    """A watcher gets the progress of a copy, and can end it. Subclasses override its methods."""
 
     def copied(self, progress: Progress) -> None:
         """The copy calls this several times a second while it writes records."""

@@ -31,8 +31,8 @@ class TopicTask:
     change: Callable[[Record], Record] | None = None
     """Masks a record, the same way each time. Raises UsageError, which names the offset."""
     label: str = ""
-    """Stands for the options that select and change records, as the user gave them. A copy goes on
-    after an interruption only with the same label."""
+    """The label names the options that select and change records, as the user gave them. A copy
+    goes on after an interruption only with the same label."""
 
 
 @dataclass(frozen=True, slots=True)

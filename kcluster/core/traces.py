@@ -349,12 +349,12 @@ class MemberChanged(MemberTrace, frozen=True):
 
 class PartitionsMoved(MemberTrace, frozen=True):
     from_member: str
-    """Empty when the group coordinator knows of no member that had them."""
+    """The name is empty when the group coordinator knows of no member that had the partitions."""
     to_member: str
-    """Empty when no member has got them."""
+    """The name is empty when no member has got the partitions."""
     of_topic: str
     partitions: list[int]
-    """The first of them, if there are many."""
+    """If many partitions have moved, the list has only the first ones."""
     count: int
     unread_ms: int
     """For how long nobody has read them; -1 without `from_member`."""

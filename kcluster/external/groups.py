@@ -41,7 +41,7 @@ SETTLED: Final = EMPTY | {"Stable"}
 class _Member:
     id: str
     name: str
-    """For users: the client id and its host."""
+    """Users see a member under this name, which has its client id and its host."""
     partitions: Sequence[tuple[str, int]]
 
 

@@ -47,7 +47,7 @@ class Partition:
 @dataclass(slots=True)
 class Topic:
     id: bytes
-    """Zeros when the cluster has no topic ids."""
+    """The id consists of zeros when the cluster has no topic ids."""
     partitions: dict[int, Partition] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
     """The settings that the topic has itself, without the defaults of brokers."""
@@ -59,7 +59,7 @@ class Topic:
 @dataclass(slots=True)
 class Broker:
     host: str = ""
-    """Empty when only the replicas of partitions name this broker."""
+    """The host is empty when only the replicas of partitions name this broker."""
     port: int = 0
     rack: str | None = None
     is_listed: bool = False
@@ -87,7 +87,7 @@ class Known:
         self.brokers: dict[int, Broker] = {}
         self.topics: dict[str, Topic] = {}
         self.partitions: list[Partition] = []
-        """Ordered by topic and number."""
+        """The partitions are ordered by topic and number."""
         self.visible: frozenset[Key] = frozenset()
         self.controller: int | None = None
         self.forwarder = NO_BROKER

@@ -36,7 +36,7 @@ TOO_LATE: Final = frozenset(
 
 class Step(msgspec.Struct, frozen=True):
     at_ms: int
-    """Wall clock."""
+    """The time is that of the wall clock."""
     kind: str
     """One of `MemberChange`; or, without a member: topics, coordinator, converted or other."""
     text: str
@@ -48,7 +48,7 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class Move(msgspec.Struct, frozen=True):
-    """See `PartitionsMoved`."""
+    """Partitions have gone to another member. The fields are those of `PartitionsMoved`."""
 
     at_ms: int
     text: str

@@ -207,12 +207,12 @@ def table(view: View, width: int, height: int, *, with_coordinator: bool) -> lis
 class _Column(NamedTuple):
     name: str
     cells: list[Span]
-    """One for each broker."""
+    """Each broker has one cell."""
     is_number: bool = True
 
     @property
     def width(self) -> int:
-        """With the gap between two columns."""
+        """The width includes the gap between two columns."""
         return 2 + max([len(self.name), *(width_of(text) for text, _ in self.cells)])
 
     def fitted(self, text: str, width: int) -> str:

@@ -52,7 +52,7 @@ clients read, the details of rebalances, and what each replica does after an ele
 an ISR."""
 
 EXTERNAL_LEVELS = ("main", "broker", "election", "isr", "topic", "group")
-"""The same for an external cluster, all of whose events are main ones."""
+"""These are the levels for an external cluster, all of whose events are main ones."""
 
 NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 

@@ -148,7 +148,7 @@ def _partition(snapshot: ClusterSnapshot | None, topic: str, index: int) -> Part
 
 
 def decoding(host: Host) -> Decode | None:
-    """None without a schema registry."""
+    """Return the decoder for a page, or None if there is no schema registry."""
     if host.view.registry is None:
         return None
     from kcluster.tui.record_decoding import Decoding  # noqa: PLC0415 - only needed with a registry
