@@ -26,7 +26,7 @@ class Gap(msgspec.Struct, frozen=True):
 
 
 _TOKENS: Final = "kcluster has no delegation tokens (KIP-48)"
-_SHARE: Final = "kcluster has no share groups (KIP-932) yet"
+_SHARE: Final = "used between Kafka's brokers; those of kcluster exchange this state over ZeroMQ"
 _STREAMS: Final = (
     "kcluster has no streams groups (KIP-1071) yet; Kafka Streams works with the classic protocol"
 )
@@ -64,10 +64,6 @@ GAPS: Final[dict[int, Gap]] = {
         _gap(71, "GetTelemetrySubscriptions", "0", _TELEMETRY),
         _gap(72, "PushTelemetry", "0", _TELEMETRY),
         _gap(73, "AssignReplicasToDirs", "0", "a broker has one log directory"),
-        _gap(76, "ShareGroupHeartbeat", "1", _SHARE),
-        _gap(77, "ShareGroupDescribe", "1", _SHARE),
-        _gap(78, "ShareFetch", "1-2", _SHARE),
-        _gap(79, "ShareAcknowledge", "1-2", _SHARE),
         _gap(80, "AddRaftVoter", "0-1", _VOTERS),
         _gap(81, "RemoveRaftVoter", "0", _VOTERS),
         _gap(82, "UpdateRaftVoter", "0", _VOTERS),
@@ -78,9 +74,6 @@ GAPS: Final[dict[int, Gap]] = {
         _gap(87, "ReadShareGroupStateSummary", "0-1", _SHARE),
         _gap(88, "StreamsGroupHeartbeat", "0", _STREAMS),
         _gap(89, "StreamsGroupDescribe", "0", _STREAMS),
-        _gap(90, "DescribeShareGroupOffsets", "0-1", _SHARE),
-        _gap(91, "AlterShareGroupOffsets", "0", _SHARE),
-        _gap(92, "DeleteShareGroupOffsets", "0", _SHARE),
     )
 }
 """The unsupported APIs, by key."""

@@ -32,7 +32,7 @@ _NAMES: Final = (
 )  # fmt: skip
 """The fields with the name of a topic, a group or whatever an element of a list is about."""
 
-_ERRORS: Final = ("error_code", "partition_error_code")
+_ERRORS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 
 _SAME: Final = {
     "partition_index": "partition", "partition_id": "partition", "index": "partition",
@@ -44,7 +44,7 @@ _BESIDE_AN_ERROR: Final[dict[str, Any]] = {
     "base_offset": -1, "log_append_time_ms": -1, "log_start_offset": -1, "high_watermark": -1,
     "last_stable_offset": -1, "records": b"", "num_partitions": -1, "replication_factor": -1,
     "node_id": -1, "port": -1, "producer_epoch": -1, "committed_offset": -1, "low_watermark": -1,
-    "timestamp": -1, "offset": -1, "leader_epoch": -1, "end_offset": -1,
+    "timestamp": -1, "offset": -1, "leader_epoch": -1, "end_offset": -1, "start_offset": -1,
 }  # fmt: skip
 """The values of fields that have no result, where they differ from the defaults, or where requests
 have a field of the same name."""

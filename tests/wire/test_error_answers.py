@@ -94,6 +94,7 @@ def numbers(value: Any, number: int) -> set[str]:
         ("OffsetForLeaderEpoch", {"leader_epoch", "end_offset"}),
         ("DeleteRecords", {"low_watermark"}),
         ("EndTxn", {"producer_id", "producer_epoch"}),
+        ("DescribeShareGroupOffsets", {"start_offset", "leader_epoch", "lag"}),
         ("DescribeLogDirs", set()),
     ],
 )
@@ -120,6 +121,12 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
     put_error(api.key, answer, ERROR, is_meant)
     codes = {each.name: each.partition_responses[0].error_code for each in answer.responses}
     assert codes == {"text": 0, "orders": ERROR}
+
+
+def test_a_refused_share_fetch_does_not_confirm_its_acknowledgements() -> None:
+    [api] = [api for api in APIS.values() if api.name == "ShareFetch"]
+    answer: Any = refusal(api.key, example(api.request), ERROR)
+    assert answer.responses[0].partitions[0].acknowledge_error_code == ERROR
 
 
 def test_a_refusal_names_users_in_all_lists_of_the_request() -> None:
