@@ -450,6 +450,46 @@ class OffsetsExpired(Trace, frozen=True):
     count: int
 
 
+class ShareGroupChanged(Trace, frozen=True):
+    """A share group has a new epoch, and a new assignment with it."""
+
+    group: str
+    epoch: int
+    members: int
+    member: str
+    """The name of the member that caused it (`model.member_name`); empty when topics did."""
+    change: str
+    """What that member has done: JOINED, SUBSCRIBED, LEFT or SESSION_EXPIRED of `MemberChange`."""
+
+
+class Returned:
+    """Why a member of a share group no longer holds records that it has not accepted. Journals
+    contain these values, and tools read them, so they must not change."""
+
+    RELEASED: Final = "released"
+    REJECTED: Final = "rejected"
+    LOCK_EXPIRED: Final = "lock expired"
+    SESSION_ENDED: Final = "session ended"
+    """The member has closed its share session, or its connection has ended."""
+
+
+class RecordsReturned(PartitionTrace, frozen=True):
+    """A member of a share group has not accepted records. They are delivered again, unless they are
+    archived. When this happens very often, only some cases have a trace (`frequency.py`)."""
+
+    group: str
+    first_offset: int
+    last_offset: int
+    delivery_count: int
+    """How often they were delivered, including this time."""
+    delivery_limit: int
+    member: str
+    """The name of the member (`model.member_name`)."""
+    cause: str
+    """A value of `Returned`."""
+    is_archived: bool
+
+
 class TransactionTimedOut(Trace, frozen=True):
     """The transaction coordinator aborts a transaction that has lasted too long, and fences its
     producer."""
@@ -498,7 +538,7 @@ AnyTrace = (
     | GroupEpoch | GroupAssigned | GroupConverted | GroupDeleted | OffsetsExpired
     | TransactionTimedOut | ProducerFenced | ClockAdvanced | PartitionsAdded | ReadingBegun
     | TransactionCommitted | TransactionAborted | TransactionsEnded | SignInFailed | Denied
-    | MemberChanged | PartitionsMoved | GroupSettled
+    | MemberChanged | PartitionsMoved | GroupSettled | ShareGroupChanged | RecordsReturned
 )  # fmt: skip
 """All trace classes, for decoding."""
 

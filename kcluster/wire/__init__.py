@@ -15,10 +15,13 @@ Record batches: the same bytes in requests, between brokers and on disk
     record_search       finds the records that contain a text
     group_records, consumer_group_records, consumer_protocol
                         what the records of `__consumer_offsets` contain
+    share_group_records, share_state_records
+                        the records of share groups there, and those of `__share_group_state`
     latest_records      the last record of each key
 
 Messages between kcluster's own processes
     bus                 between servers: registration, replication, metadata
+    share_commands      from brokers to the share coordinator
     monitoring          requests for the state of a server
     sealing             before a snapshot of the cluster is saved
     clock_moves         when the clock of the cluster is moved forward

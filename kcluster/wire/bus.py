@@ -434,6 +434,18 @@ class KafkaResponse(msgspec.Struct, frozen=True, tag=True):
     """The response frame in the payload."""
 
 
+class ShareRequest(msgspec.Struct, frozen=True, tag=True):
+    """Broker to share coordinator: the payload has commands, see `share_commands.py`."""
+
+    correlation: int
+
+
+class ShareResponse(msgspec.Struct, frozen=True, tag=True):
+    """The payload has the results of the commands."""
+
+    correlation: int
+
+
 Message = (
     Announce | Died | Freeze | Stop | Bound | Ready | Traced | Failed | Recovering
     | StartCompaction | CompactionEnded | Register | Registered | RegisterRefused
@@ -441,7 +453,8 @@ Message = (
     | AlterPartition | PartitionAltered | AllocateProducerIds | ProducerIdBlock
     | Forward | Forwarded | LogDirFailed | AreYouThere | HereIAm
     | Open | Diverge | Refuse | Push | Ack
-    | KafkaRequest | KafkaResponse | monitoring.Message | Seal | Sealed
+    | KafkaRequest | KafkaResponse | ShareRequest | ShareResponse
+    | monitoring.Message | Seal | Sealed
     | SetFaults | FaultsSet | FaultStruck | MoveClock | ClockMoved | CleanUp | CleanedUp
 )  # fmt: skip
 

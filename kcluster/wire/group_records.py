@@ -5,8 +5,8 @@
 
 All versions can be read. Values are written in version 3, which every Kafka since 2.3 can read. An
 offset with its own expiry time is written in version 1, because later versions do not have that
-field. `consumer_group_records` has the types 3 to 8 and 16. Others belong to group protocols that
-kcluster does not support.
+field. `consumer_group_records` has the types 3 to 8 and 16, and `share_group_records` those from 10
+to 15. Others belong to group protocols that kcluster does not support.
 
 Sources: `GroupMetadataValue`, `OffsetCommitValue` of Kafka's group coordinator; KIP-848, KIP-915.
 """
@@ -14,7 +14,7 @@ Sources: `GroupMetadataValue`, `OffsetCommitValue` of Kafka's group coordinator;
 from __future__ import annotations
 
 import struct
-from typing import Annotated, ClassVar, Final
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.wire import consumer_group_records as consumer
@@ -22,6 +22,10 @@ from kcluster.wire.message import decode, encode
 from kcluster.wire.plan import Message, Struct, valid_versions
 from kcluster.wire.types import ZERO_UUID, Bytes, Int32, Int64, String, Uuid, versions
 
+if TYPE_CHECKING:
+    from kcluster.wire import share_group_records as share
+
+SHARE_TYPES: Final = range(10, 16)
 _PREFIX: Final = struct.Struct(">h")
 _LEGACY_OFFSET_COMMIT: Final = 0
 VALUE_VERSION: Final = 3
@@ -80,8 +84,8 @@ class GroupMetadataValue(Message):
     members: Annotated[list[MemberMetadata], versions("0+")] = []
 
 
-Key = OffsetCommitKey | GroupMetadataKey | consumer.Key
-Value = OffsetCommitValue | GroupMetadataValue | consumer.Value
+Key: TypeAlias = "OffsetCommitKey | GroupMetadataKey | consumer.Key | share.Key"
+Value: TypeAlias = "OffsetCommitValue | GroupMetadataValue | consumer.Value | share.Value"
 
 _KEYS: Final[dict[int, type[Key]]] = {
     _LEGACY_OFFSET_COMMIT: OffsetCommitKey,
@@ -113,6 +117,11 @@ def decode_key(data: bytes) -> Key | None:
     """Decode a key. Returns None for an unknown record type. Raises CorruptLogError."""
     try:
         [kind] = _PREFIX.unpack_from(data)
+        if kind not in _KEYS and kind in SHARE_TYPES:
+            from kcluster.wire.share_group_records import KINDS  # noqa: PLC0415 - rarely needed
+
+            _KEYS.update((key.KEY, key) for key, _ in KINDS)
+            _VALUES.update(KINDS)
         cls = _KEYS.get(kind)
         return None if cls is None else decode(cls, data, 0, _PREFIX.size)
     except (struct.error, RemoteProtocolError) as error:

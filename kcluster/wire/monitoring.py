@@ -1,7 +1,7 @@
 """Bus messages that monitor a server process: requests for its state, and the answers.
 
-    DescribeReplicas, DescribeConnections, DescribeImage    one answer with the present state
-    Watch                                                   the state now, and each change of it
+    Describe...    one answer with the present state
+    Watch          the state now, and each change of it
 
 `kcluster status`, `kcluster top` and the metrics use them.
 """
@@ -178,6 +178,53 @@ class Connections(msgspec.Struct, frozen=True, tag=True):
     connections: list[ClientConnection]
 
 
+class DescribeShares(msgspec.Struct, frozen=True, tag=True):
+    """Client to broker: requests the records that share groups have in flight, as `Shares`."""
+
+    request: int
+    group: str | None = None
+    """None means all groups."""
+
+
+class ShareRange(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+    """Consecutive records in flight that have the same state."""
+
+    first_offset: int
+    last_offset: int
+    state: str
+    """available, acquired, acknowledged or archived."""
+    delivery_count: int
+    """How often they were delivered. For acquired records, this includes the present delivery."""
+    member_id: str = ""
+    """The member that holds the lock of acquired records."""
+    client_id: str = ""
+    lock_left_ms: int = 0
+
+
+class SharePartitionState(msgspec.Struct, frozen=True):
+    group: str
+    topic: str
+    partition: int
+    start_offset: int
+    """The first record that is not final; -1 before the first fetch of the group."""
+    ranges: list[ShareRange]
+    """The records in flight, from the start offset on."""
+    delivery_limit: int
+    lock_limit: int
+    """How many records may be in flight (`share.partition.max.record.locks`)."""
+    is_live: bool
+    """True for the state in the partition's leader, which has it while members read the partition.
+    False for the state that the share coordinator has stored, in which no record is acquired."""
+
+
+class Shares(msgspec.Struct, frozen=True, tag=True):
+    """Broker to client: the share-partitions that it leads, and those whose state it stores."""
+
+    request: int
+    partitions: list[SharePartitionState]
+    """If there are very many ranges, the partitions after them have only their first ones."""
+
+
 class DescribeImage(msgspec.Struct, frozen=True, tag=True):
     """Client to coordinator or broker: requests the metadata image, as `Image`."""
 
@@ -195,8 +242,11 @@ class Image(msgspec.Struct, frozen=True, tag=True):
 
 
 Message = (
-    DescribeReplicas | Replicas | Watch | DescribeConnections | Connections | DescribeImage | Image
-)
+    DescribeReplicas | Replicas | Watch | DescribeConnections | Connections | DescribeShares
+    | Shares | DescribeImage | Image
+)  # fmt: skip
 
-QUESTIONS: Final = frozenset({DescribeReplicas, Watch, DescribeConnections, DescribeImage})
+QUESTIONS: Final = frozenset(
+    {DescribeReplicas, Watch, DescribeConnections, DescribeShares, DescribeImage}
+)
 """The messages that clients may send."""
