@@ -26,6 +26,10 @@ TRANSACTIONS_TOPIC = "__transaction_state"
 """The topic that stores transactional ids. The leader of one of its partitions is the transaction
 coordinator of the ids in that partition."""
 
+SHARE_STATE_TOPIC = "__share_group_state"
+"""The topic that stores which records share groups have acknowledged. The leader of one of its
+partitions is the share coordinator of the share-partitions in that partition."""
+
 NO_LEADER = -1
 """In place of a broker id: the partition has no leader."""
 

@@ -1,4 +1,4 @@
-"""The settings of groups (KIP-848, KIP-1240) and of client metrics (KIP-714) of Apache Kafka 4.3.
+"""The settings of groups (KIP-848, KIP-932, KIP-1240) and client metrics (KIP-714) of Kafka 4.3.
 
 If a group does not have a setting, the broker setting with the prefix `group.` applies. A group's
 value must be within the broker's `min` and `max` settings.
@@ -6,23 +6,29 @@ value must be within the broker's `min` and `max` settings.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.definition import Definition, table
-from kcluster.config.values import Kind
+from kcluster.config.values import LONG_MAX, Kind
 from kcluster.errors import ApiError, ErrorCode
 
 _B, _S, _I = Kind.BOOLEAN, Kind.STRING, Kind.INT
 
-NO_SHARES: Final = "kcluster has no share groups (KIP-932)."
+AT_ONCE: Final = "A kcluster group coordinator assigns at once."
 NO_STREAMS: Final = "kcluster has no streams groups (KIP-1071)."
+
+_BY_DURATION: Final = (
+    r"by_duration:(?i:([-+]?)P(?=.)(?:([-+]?\d+)D)?"
+    r"(?:T(?=.)(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?)"
+)
 
 GROUP_SETTINGS: Final = table(
     Definition("consumer.assignment.interval.ms", _I, "1000", low=0,
          synonym="group.consumer.assignment.interval.ms",
-         no_effect="A kcluster group coordinator assigns at once.",
+         no_effect=AT_ONCE,
          doc="The time between two assignments of a group."),
     Definition("consumer.heartbeat.interval.ms", _I, "5000", low=1,
          synonym="group.consumer.heartbeat.interval.ms",
@@ -30,23 +36,33 @@ GROUP_SETTINGS: Final = table(
     Definition("consumer.session.timeout.ms", _I, "45000", low=1,
          synonym="group.consumer.session.timeout.ms",
          doc="A member of the group that has sent no heartbeat for this time is removed."),
-    Definition("share.assignment.interval.ms", _I, "1000", low=0, no_effect=NO_SHARES,
-         synonym="group.share.assignment.interval.ms"),
-    Definition("share.auto.offset.reset", _S, "latest", choices=("latest", "earliest"),
-         no_effect=NO_SHARES),
-    Definition("share.delivery.count.limit", _I, "5", low=2, no_effect=NO_SHARES,
-         synonym="group.share.delivery.count.limit"),
-    Definition("share.heartbeat.interval.ms", _I, "5000", low=1, no_effect=NO_SHARES,
-         synonym="group.share.heartbeat.interval.ms"),
-    Definition("share.isolation.level", _S, "read_uncommitted", no_effect=NO_SHARES,
-         choices=("read_committed", "read_uncommitted")),
-    Definition("share.partition.max.record.locks", _I, "2000", low=100, no_effect=NO_SHARES,
-         synonym="group.share.partition.max.record.locks"),
-    Definition("share.record.lock.duration.ms", _I, "30000", low=1000, no_effect=NO_SHARES,
-         synonym="group.share.record.lock.duration.ms"),
-    Definition("share.renew.acknowledge.enable", _B, "true", no_effect=NO_SHARES),
-    Definition("share.session.timeout.ms", _I, "45000", low=1, no_effect=NO_SHARES,
-         synonym="group.share.session.timeout.ms"),
+    Definition("share.assignment.interval.ms", _I, "1000", low=0, no_effect=AT_ONCE,
+         synonym="group.share.assignment.interval.ms",
+         doc="The time between two assignments of a share group."),
+    Definition("share.auto.offset.reset", _S, "latest",
+         doc="Where a share group begins in a partition that it has not read: latest, earliest, "
+         "or by_duration:PT1H for the records of the last hour (an ISO 8601 duration)."),
+    Definition("share.delivery.count.limit", _I, "5", low=2,
+         synonym="group.share.delivery.count.limit",
+         doc="A record that was delivered this often, and not accepted, is archived."),
+    Definition("share.heartbeat.interval.ms", _I, "5000", low=1,
+         synonym="group.share.heartbeat.interval.ms",
+         doc="How often the members of the share group send a heartbeat."),
+    Definition("share.isolation.level", _S, "read_uncommitted",
+         choices=("read_committed", "read_uncommitted"),
+         doc="With read_committed, the share group gets no records of open or aborted "
+         "transactions."),
+    Definition("share.partition.max.record.locks", _I, "2000", low=100,
+         synonym="group.share.partition.max.record.locks",
+         doc="The largest number of records of one partition that the share group has in flight."),
+    Definition("share.record.lock.duration.ms", _I, "30000", low=1000,
+         synonym="group.share.record.lock.duration.ms",
+         doc="How long a member holds a record before it is delivered again."),
+    Definition("share.renew.acknowledge.enable", _B, "true",
+         doc="Whether a member may renew the lock of a record that it holds (KIP-1222)."),
+    Definition("share.session.timeout.ms", _I, "45000", low=1,
+         synonym="group.share.session.timeout.ms",
+         doc="A member of the share group that has sent no heartbeat for this time is removed."),
     Definition("streams.assignment.interval.ms", _I, "1000", low=0, no_effect=NO_STREAMS,
          synonym="group.streams.assignment.interval.ms"),
     Definition("streams.heartbeat.interval.ms", _I, "5000", low=1, no_effect=NO_STREAMS,
@@ -77,9 +93,36 @@ def check_group_config(name: str, value: str) -> str:
     definition = GROUP_SETTINGS.get(name)
     if definition is None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown group config name: {name}")
-    if name == "share.auto.offset.reset" and value.strip().startswith("by_duration:P"):
-        return value.strip()
-    return definition.parse(value)
+    parsed = definition.parse(value)
+    if name == "share.auto.offset.reset":
+        try:
+            reset_duration_ms(parsed)
+        except ValueError:
+            raise definition.invalid(
+                parsed,
+                f"Invalid value `{parsed}` for configuration {name}. The value must be either "
+                "'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
+            ) from None
+    return parsed
+
+
+def reset_duration_ms(value: str) -> int | None:
+    """The duration in a value of `share.auto.offset.reset`; None for earliest and latest.
+
+    The syntax is that of `java.time.Duration.parse`, in which the whole and each part may have a
+    sign. Raises ValueError for any other value, and for a negative duration."""
+    if value in ("earliest", "latest"):
+        return None
+    match = re.fullmatch(_BY_DURATION, value, re.ASCII)
+    if match is None:
+        raise ValueError(f"{value} is not earliest, latest or by_duration:PnDTnHnMn.nS")
+    sign, days, hours, minutes, seconds, fraction = match.groups("0")
+    whole_s = ((int(days) * 24 + int(hours)) * 60 + int(minutes)) * 60 + int(seconds)
+    fraction_ns = int(fraction.ljust(9, "0")) * (-1 if seconds.startswith("-") else 1)
+    duration_ns = (whole_s * 10**9 + fraction_ns) * (-1 if sign == "-" else 1)
+    if not 0 <= duration_ns // 10**9 <= LONG_MAX:
+        raise ValueError(f"the duration of {value} is negative or too long")
+    return duration_ns // 10**6
 
 
 def bounds(name: str) -> tuple[str, str]:
@@ -97,6 +140,12 @@ def check_group_together(given: Mapping[str, str], of_broker: Callable[[str], in
     for name, value in sorted(given.items()):
         low, high = bounds(name)
         if low and int(value) < of_broker(low):
+            if name == "share.record.lock.duration.ms":
+                # Tests want short locks, so Kafka's message is followed by the way to get them.
+                low += (
+                    f", which is {of_broker(low)}. To allow this value, start the cluster with "
+                    f"`kcluster up -X {low}={value}`."
+                )
             raise _conflict(name, "greater than or equal to", low)
         if high and int(value) > of_broker(high):
             raise _conflict(name, "less than or equal to", high)

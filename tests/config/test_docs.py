@@ -60,8 +60,8 @@ def broker_settings() -> str:
     )
 
 
-def topic_settings() -> str:
-    return "| setting | default | default of all topics | |\n|---|---|---|---|\n" + rows(
+def own_settings(definitions: dict[str, Definition], of: str) -> str:
+    return f"| setting | default | default of all {of} | |\n|---|---|---|---|\n" + rows(
         *(
             (
                 f"`{definition.name}`",
@@ -69,7 +69,7 @@ def topic_settings() -> str:
                 f"`{definition.synonym}`" if definition.synonym else "",
                 definition.doc,
             )
-            for definition in honoured(TOPIC_SETTINGS)
+            for definition in honoured(definitions)
         )
     )
 
@@ -95,11 +95,12 @@ def tables() -> dict[str, str]:
     return {
         "brokers": broker_settings(),
         "defaults": other_defaults(),
-        "groups": by_reason(GROUP_SETTINGS, "no_effect", "why"),
+        "groups": own_settings(GROUP_SETTINGS, "groups"),
+        "no effect groups": by_reason(GROUP_SETTINGS, "no_effect", "why"),
         "no effect brokers": by_reason(BROKER_SETTINGS, "no_effect", "why"),
         "no effect topics": by_reason(TOPIC_SETTINGS, "no_effect", "why"),
         "refused": by_reason(BROKER_SETTINGS, "refused", "in its place, or why not"),
-        "topics": topic_settings(),
+        "topics": own_settings(TOPIC_SETTINGS, "topics"),
     }
 
 

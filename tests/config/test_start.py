@@ -61,6 +61,10 @@ def test_a_compose_file_of_a_single_broker_is_understood() -> None:
         ("log.retention.hours", "0", "greater than or equal to 1"),
         ("log.cleaner.max.compaction.lag.ms", "0", "Value must be at least 1"),
         ("group.consumer.min.session.timeout.ms", "50000", "50000 is more than 45000"),
+        ("group.share.record.lock.duration.ms", "2000", "min.record.lock.duration.ms=2000."),
+        ("group.share.partition.max.record.locks", "5000", "5000 is more than 4000"),
+        ("group.share.max.share.sessions", "10", "200 is more than 10"),
+        ("group.share.assignors", "range", "must be one of: simple"),
         ("queued.max.request.bytes", "1000", "must be at most queued.max.request.bytes"),
     ],
 )

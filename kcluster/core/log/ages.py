@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.model import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
+from kcluster.model import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC
 from kcluster.wire.batch_header import Field
 from kcluster.wire.records import LOG_APPEND_TIME
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.segment import Segment
     from kcluster.core.turn import Turn
 
-INTERNAL: Final = (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
+INTERNAL: Final = (OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC)
 
 
 def has_own_times(log: LogState) -> bool:

@@ -174,10 +174,8 @@ class ClusterImage:
             case r.ClockAdvanced():
                 self.clock = self.clock.advanced(record.at_ms, record.by_ms)
             case r.FeatureChanged():
-                if record.level:
-                    self.features[record.name] = record.level
-                else:
-                    self.features.pop(record.name, None)
+                # Level 0 is kept too: without an entry, a feature has its default level.
+                self.features[record.name] = record.level
             case r.RequestAnswered():
                 answers = self.answers.setdefault(record.broker_id, Answers())
                 answers.keep(record.incarnation, record.number, record.first_open, record.response)

@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.model import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
+from kcluster.model import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC
 
 TOPIC_NAME_MAX: Final = 249
-INTERNAL_TOPICS: Final = frozenset({OFFSETS_TOPIC, TRANSACTIONS_TOPIC})
+INTERNAL_TOPICS: Final = frozenset({OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC})
 
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+\Z")
 

@@ -215,7 +215,7 @@ def test_a_level_falls_only_when_the_request_allows_it(p: Playbook) -> None:
     assert update(p, "tea.version", 2, upgrade_type=2).error_code == 0
     assert update(p, "tea.version", 1, 0, allow_downgrade=True).error_code == 0
     assert update(p, "tea.version", 0, 2, upgrade_type=3).error_code == 0
-    assert p.image.features == {}
+    assert p.image.features == {"tea.version": 0}
 
 
 @pytest.mark.usefixtures("supported")
@@ -233,6 +233,16 @@ def test_the_protocol_of_transactions_can_be_chosen(p: Playbook) -> None:
     assert update(p, name, 1).error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert update(p, name, 0, upgrade_type=3).error_code == ErrorCode.INVALID_UPDATE_VERSION
     for level, kind in ((1, 2), (2, 1)):
+        assert update(p, name, level, upgrade_type=kind).error_code == 0
+        assert features.levels(p.image.features)[name] == level
+
+
+def test_share_groups_can_be_turned_off_and_on(p: Playbook) -> None:
+    name = features.SHARE_VERSION
+    assert features.levels(p.image.features)[name] == 1
+    assert update(p, name, 0).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert update(p, name, 2).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    for level, kind in ((0, 2), (1, 1)):
         assert update(p, name, level, upgrade_type=kind).error_code == 0
         assert features.levels(p.image.features)[name] == level
 

@@ -36,8 +36,6 @@ OTHERWISE = {
     ("listener.name.plaintext.ssl.keystore.location", "/x"): "makes the certificates",
     # This is a setting of kcluster, which Kafka takes for one of a plugin.
     ("fault.injection.enable", "true"): "Cannot update these configs dynamically",
-    # Kafka also accepts by_duration, and its message says so.
-    ("share.auto.offset.reset", "never"): "String must be one of",
 }
 """Intended differences: a part of kcluster's message, or "" when kcluster accepts the value."""
 

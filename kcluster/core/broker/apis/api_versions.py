@@ -57,6 +57,7 @@ def handle(
         finalized_features=[
             FinalizedFeatureKey(name=name, min_version_level=level, max_version_level=level)
             for name, level in sorted(levels(broker.known.image.features).items())
+            if level > 0  # Kafka does not list a feature that is turned off.
         ],
     )
 

@@ -33,6 +33,8 @@ DEFAULTS = {
     "offsets.topic.segment.bytes": "8388608",
     "queued.max.request.bytes": "268435456",
     "replica.fetch.backoff.ms": "200",
+    "share.coordinator.state.topic.num.partitions": "12",
+    "share.coordinator.state.topic.segment.bytes": "8388608",
     "transaction.state.log.num.partitions": "12",
     "transaction.state.log.segment.bytes": "8388608",
 }

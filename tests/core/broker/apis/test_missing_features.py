@@ -49,6 +49,7 @@ def test_api_versions_lists_the_features_that_there_are() -> None:
         assert finalized == {
             "group.version": 1,
             "metadata.version": 30,
+            "share.version": 1,
             "transaction.version": 2,
         }
         supported = {
@@ -58,4 +59,5 @@ def test_api_versions_lists_the_features_that_there_are() -> None:
             "group.version": (1, 1),
             "metadata.version": (30, 30),
             "transaction.version": (1, 2),
+            **({"share.version": (0, 1)} if version >= 4 else {}),
         }

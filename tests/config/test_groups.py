@@ -1,0 +1,58 @@
+"""The settings of groups are checked as Apache Kafka checks them."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.config import Settings
+from kcluster.config.groups import (
+    GROUP_SETTINGS,
+    bounds,
+    check_group_config,
+    check_group_together,
+    reset_duration_ms,
+)
+from kcluster.config.start import read_start
+from kcluster.errors import ApiError
+
+
+def test_every_number_of_share_groups_has_both_bounds() -> None:
+    names = [name for name, each in GROUP_SETTINGS.items() if each.synonym and "share" in name]
+    assert len(names) == 6
+    assert all(all(bounds(name)) for name in names)
+
+
+@pytest.mark.parametrize(
+    ("duration", "ms"),
+    [
+        ("PT1H", 3_600_000), ("p1dt1m", 86_460_000), ("PT0S", 0), ("PT1,5S", 1500), ("PT2.S", 2000),
+        ("PT1M-0.5S", 59_500), ("-PT-2S", 2000), ("+P2D", 172_800_000),
+    ],
+)  # fmt: skip
+def test_a_duration_is_read_as_by_java(duration: str, ms: int) -> None:
+    value = check_group_config("share.auto.offset.reset", f" by_duration:{duration}")
+    assert reset_duration_ms(value) == ms
+
+
+@pytest.mark.parametrize(
+    "duration",
+    ["", "P", "PT", "P1DT", "P1W", "P1M", "1h", "-PT1S", "PT-0.000000001S", "PT1.5H", f"P{2**63}D"],
+)
+def test_what_is_no_duration_or_a_negative_one_is_refused(duration: str) -> None:
+    with pytest.raises(ApiError, match="by_duration:<PnDTnHnMn"):
+        check_group_config("share.auto.offset.reset", f"by_duration:{duration}")
+
+
+def test_the_refusal_of_a_short_lock_names_the_option_that_allows_it() -> None:
+    short = {"share.record.lock.duration.ms": "2000"}
+    with pytest.raises(ApiError, match="which is 15000") as refusal:
+        check_group_together(short, Settings().int)
+    option = str(refusal.value).partition("-X ")[2].partition("`")[0]
+    name, _, value = option.partition("=")
+    check_group_together(short, Settings(read_start({name: value}).options).int)
+
+
+def test_a_heartbeat_of_share_groups_must_come_before_the_session_ends() -> None:
+    given = {"group.share.min.session.timeout.ms": "5000", "group.share.session.timeout.ms": "5000"}
+    [refusal] = read_start(given).refused
+    assert "must be less than" in refusal.why
