@@ -16,6 +16,7 @@ AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines
 
     producer, consumer, admin, asynchronous   the public classes
     producer_calls, consumer_calls            what both kinds of producers and consumers share
+    share_consumer, async_share_consumer      members of share groups; `share_calls` is their base
     transactions                              the transactions of both kinds of producers
     running                                   the base of all clients, and how their methods wait
     in_threads, in_event_loop                 run a client for the threads of a program, or asyncio
@@ -40,14 +41,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
+    from kcluster.client.async_share_consumer import AsyncShareConsumer
     from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
     from kcluster.client.consumer import Consumer
     from kcluster.client.producer import Producer
     from kcluster.client.security import ClientSecurity
+    from kcluster.client.share_consumer import ShareConsumer
     from kcluster.client_core.consumer import Consumed, ConsumerSettings
     from kcluster.client_core.membership import MembershipSettings
     from kcluster.client_core.places import From, Place
     from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
+    from kcluster.client_core.share_consumer import ShareSettings
+    from kcluster.client_core.share_records import Acknowledged, Acquired, Outcome
     from kcluster.errors import (
         ApiError,
         AuthenticationFailed,
@@ -57,12 +62,15 @@ if TYPE_CHECKING:
         TransactionAborted,
     )
     from kcluster.model import TopicPartition
+    from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 __all__ = [
-    "Admin", "ApiError", "AsyncAdmin", "AsyncConsumer", "AsyncProducer", "AuthenticationFailed",
+    "AcknowledgeType", "Acknowledged", "Acquired", "Admin", "ApiError", "AsyncAdmin",
+    "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer", "AuthenticationFailed",
     "ClientSecurity", "Consumed", "Consumer", "ConsumerSettings", "Delivered", "Delivery",
-    "ErrorCode", "Failed", "From", "MembershipSettings", "Place", "Producer", "ProducerFailed",
-    "ProducerFenced", "ProducerSettings", "TopicPartition", "TransactionAborted",
+    "ErrorCode", "Failed", "From", "MembershipSettings", "Outcome", "Place", "Producer",
+    "ProducerFailed", "ProducerFenced", "ProducerSettings", "ShareConsumer", "ShareSettings",
+    "TopicPartition", "TransactionAborted",
 ]  # fmt: skip
 
 _MODULES: Final = {
@@ -82,6 +90,13 @@ _MODULES: Final = {
     "Delivery": "kcluster.client_core.deliveries",
     "Failed": "kcluster.client_core.deliveries",
     "ProducerSettings": "kcluster.client_core.producer",
+    "ShareConsumer": "kcluster.client.share_consumer",
+    "AsyncShareConsumer": "kcluster.client.async_share_consumer",
+    "ShareSettings": "kcluster.client_core.share_consumer",
+    "Acquired": "kcluster.client_core.share_records",
+    "Acknowledged": "kcluster.client_core.share_records",
+    "Outcome": "kcluster.client_core.share_records",
+    "AcknowledgeType": "kcluster.wire.messages.share_acknowledge",
     "ApiError": "kcluster.errors",
     "AuthenticationFailed": "kcluster.errors",
     "ErrorCode": "kcluster.errors",

@@ -14,23 +14,16 @@ Only one thread at a time can use a consumer, and only the process that created 
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from kcluster.client.consumer_calls import ConsumerCalls
 from kcluster.client.driver import Transport
-from kcluster.client.in_threads import BlockingRunner
-from kcluster.client.running import Waiting
+from kcluster.client.in_threads import OneThreadRunner
 from kcluster.client_core.consumer import Consumed
-from kcluster.errors import UsageError
-from kcluster.forks import not_here
-
-T = TypeVar("T")
 
 
-class Consumer(ConsumerCalls, BlockingRunner):
+class Consumer(ConsumerCalls, OneThreadRunner):
     """Reads records of topics.
 
     With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
@@ -39,8 +32,6 @@ class Consumer(ConsumerCalls, BlockingRunner):
 
     def _open(self, transport: Transport) -> None:
         super()._open(transport)
-        self._thread = threading.RLock()
-        """Held by the thread that uses this consumer."""
         self._needs_background = self._core.group is not None
 
     def __enter__(self) -> Consumer:
@@ -54,29 +45,10 @@ class Consumer(ConsumerCalls, BlockingRunner):
         while True:
             yield from self.poll()
 
-    def _run(self, waiting: Waiting[T]) -> T:
-        with self._in_this_thread():
-            return super()._run(waiting)
-
     @contextmanager
     def _using(self) -> Iterator[None]:
         with self._in_this_thread(), self._lock:
             yield
-
-    @contextmanager
-    def _in_this_thread(self) -> Iterator[None]:
-        """Raises UsageError while another thread uses this consumer, as Java's consumer does."""
-        if self._is_copy:
-            raise not_here(self)
-        if not self._thread.acquire(blocking=False):
-            raise UsageError(
-                "another thread is using this Consumer", "one thread at a time can use a consumer",
-                "create a Consumer for each thread", 2,
-            )  # fmt: skip
-        try:
-            yield
-        finally:
-            self._thread.release()
 
     def read_to_end(self) -> Iterator[Consumed]:
         """Yields the records that existed when the partitions were assigned, then ends."""

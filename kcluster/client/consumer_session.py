@@ -29,6 +29,11 @@ def member_settings(protocol: str, settings: MembershipSettings | None) -> Membe
     return settings if protocol == CLASSIC else dataclasses.replace(settings, protocol=protocol)
 
 
+def new_member_id() -> str:
+    """A random UUID, written as Kafka writes it."""
+    return base64.urlsafe_b64encode(uuid.uuid4().bytes).rstrip(b"=").decode()
+
+
 def subscription(topics: str | re.Pattern[str] | Iterable[str]) -> list[str] | re.Pattern[str]:
     """The argument `topics` of a consumer, as a list of names or as a pattern."""
     if not isinstance(topics, re.Pattern):
@@ -60,7 +65,7 @@ class ConsumerSession:
             self.group = GroupConsumerCore(
                 self.exchange, group, topics, start,
                 membership=membership, consumer=settings, commit_ms=commit_ms,
-                member_id=base64.urlsafe_b64encode(uuid.uuid4().bytes).rstrip(b"=").decode(),
+                member_id=new_member_id(),
             )  # fmt: skip
             self.reader = self.group.consumer
         else:

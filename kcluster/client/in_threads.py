@@ -20,6 +20,8 @@ from __future__ import annotations
 import queue
 import threading
 import weakref
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from kcluster.client.driver import STEP_MS_MAX, Transport
@@ -266,6 +268,35 @@ class BlockingRunner(Runner):
         with self._lock:
             if self._is_copy:
                 self._open(self._target.begin())
+
+
+class OneThreadRunner(BlockingRunner):
+    """The base class of consumers, whose methods only one thread at a time can wait in."""
+
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
+        self._thread = threading.RLock()
+        """Held by the thread that uses this consumer."""
+
+    def _run(self, waiting: Waiting[T]) -> T:
+        with self._in_this_thread():
+            return super()._run(waiting)
+
+    @contextmanager
+    def _in_this_thread(self) -> Iterator[None]:
+        """Raises UsageError while another thread uses this consumer, as Java's consumer does."""
+        if self._is_copy:
+            raise not_here(self)
+        if not self._thread.acquire(blocking=False):
+            kind = type(self).__name__
+            raise UsageError(
+                f"another thread is using this {kind}", "one thread at a time can use a consumer",
+                f"create a {kind} for each thread", 2,
+            )  # fmt: skip
+        try:
+            yield
+        finally:
+            self._thread.release()
 
 
 class _Background:

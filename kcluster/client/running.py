@@ -60,7 +60,8 @@ class Runner(OfOneProcess):
     methods, such as `ConsumerCalls`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
 
     _core: Any
-    """The state machine, a `Core`."""
+    """The state machine, a `Core`. If it has a method `unsupported`, that gets the requests which
+    a broker does not support."""
 
     def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
         """Connect. `make_core` gets the ids of the brokers that can be reached."""
@@ -72,7 +73,8 @@ class Runner(OfOneProcess):
         """Make a new state machine for this transport. Subclasses add their own state."""
         self._core = self._make_core(transport.brokers())
         self._transport = transport
-        self._driver = Driver(self._core, transport)
+        unsupported = getattr(self._core, "unsupported", None)
+        self._driver = Driver(self._core, transport, on_unsupported=unsupported)
         self._lock = self._driver.lock
         """Held while a thread uses the state machine, and never while it waits for something."""
 

@@ -22,6 +22,9 @@ time, sends their requests and gives them the responses.
                     `consumer_membership` does it with the protocol of KIP-848.
                     `member` has the base class of both. They find the coordinator with
                     `coordination`, as transactions do
+    share_consumer  a member of a share group. `share_membership` sends its heartbeats,
+                    `share_session` its requests to one leader, and `share_records` finds the
+                    acquired records in a response
     admin           runs the operations of `operations`, `group_operations` and
                     `transaction_operations`; see also `results`
 

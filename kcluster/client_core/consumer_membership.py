@@ -37,6 +37,7 @@ from kcluster.client_core.coordination import NOT_YET, Coordination
 from kcluster.client_core.member import Member, MembershipSettings, Owner, State
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicId, TopicPartition, by_topic
+from kcluster.wire.message import Message
 from kcluster.wire.messages.consumer_group_heartbeat import (
     Assignment,
     ConsumerGroupHeartbeatRequest,
@@ -219,22 +220,32 @@ class ConsumerMembership(Member):
         self._at_ms = now_ms + self._heartbeat_ms
         says_all, says_owned = self._says_all, self._says_all or self._says_owned
         self._says_all = self._says_owned = False
-        settings = self.settings
         is_leaving = self.state is State.LEAVING
+        request = self._heartbeat(
+            says_all=says_all and not is_leaving, says_owned=says_owned and not is_leaving
+        )
+        timeout_ms = self.settings.leave_ms if is_leaving else None
+        self._ask(request, HEARTBEAT_VERSION, self._answered, now_ms, timeout_ms)
+
+    def _heartbeat(self, *, says_all: bool, says_owned: bool) -> Message:
+        settings = self.settings
         request = ConsumerGroupHeartbeatRequest(
             group_id=self.coordination.key,
             member_id=self.member_id,
             member_epoch=self.generation,
             instance_id=settings.instance_id,
         )
-        if says_all and not is_leaving:
+        if says_all:
             request.rebalance_timeout_ms = settings.rebalance_ms
             request.subscribed_topic_names = self.topics
             request.server_assignor = settings.server_assignor
-        if says_owned and not is_leaving:
+        if says_owned:
             request.topic_partitions = self._by_id(self.owned)
-        timeout_ms = settings.leave_ms if is_leaving else None
-        self._ask(request, HEARTBEAT_VERSION, self._answered, now_ms, timeout_ms)
+        return request
+
+    def _pause_ms(self) -> int:
+        """The time from a response until the next heartbeat."""
+        return self._heartbeat_ms
 
     def _by_id(self, partitions: Iterable[TopicPartition]) -> list[TopicPartitions]:
         return [
@@ -262,7 +273,7 @@ class ConsumerMembership(Member):
         if response.heartbeat_interval_ms > 0:
             self._heartbeat_ms = response.heartbeat_interval_ms
         if self.presence.is_sure and not (self._says_owned or self._says_all):
-            self._at_ms = now_ms + self._heartbeat_ms
+            self._at_ms = now_ms + self._pause_ms()
         if response.assignment is not None:
             self._assignment = response.assignment
         if self.state is State.JOINING:

@@ -27,7 +27,7 @@ from kcluster.client_core.pending_requests import (
     second_connection,
 )
 from kcluster.client_core.topic_view import Leader, TopicView
-from kcluster.errors import ErrorCode
+from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
@@ -256,6 +256,25 @@ class Exchange(PendingRequests):
         """Whether this topic has not existed for `Patience.topic_ms`."""
         since_ms = view.missing_since_ms
         return since_ms is not None and now_ms - since_ms >= self.patience.topic_ms
+
+    def newly_missing(self, topics: list[str], reported: set[str], now_ms: int) -> list[ApiError]:
+        """An error for each of these topics that cannot be read and is not in `reported`. This adds
+        them to `reported`, and removes the topics that exist."""
+        errors = []
+        for topic in topics:
+            view = self.topics.get(topic)
+            if view is None:
+                continue
+            if not view.error:
+                reported.discard(topic)
+            elif topic not in reported and (
+                view.error not in ASK_AGAIN or self.is_missing(view, now_ms)
+            ):
+                reported.add(topic)
+                errors.append(
+                    ApiError(view.error, f"there is no topic {topic} ({view.error.name})")
+                )
+        return errors
 
     def leader(self, tp: TopicPartition) -> int:
         view = self.topics.get(tp.topic)

@@ -7,7 +7,7 @@ explanation alone, such as a topic's `min.insync.replicas`.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from kcluster.client_core.exchange import Exchange, Pending
 from kcluster.client_core.waits import Subject, Wait
@@ -19,7 +19,6 @@ from kcluster.wire.messages.describe_configs import (
     DescribeConfigsResource,
     DescribeConfigsResponse,
 )
-from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.join_group import JoinGroupRequest
 from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.messages.sync_group import SyncGroupRequest
@@ -156,9 +155,8 @@ class Explanation:
 
 
 def _wanted_ms(pending: Pending) -> int:
-    """How long the broker may wait on purpose before it answers: only a Fetch may."""
-    request: Any = pending.request
-    return int(request.max_wait_ms) if isinstance(request, FetchRequest) else 0
+    """How long the broker may wait on purpose before it answers: Fetch and ShareFetch say so."""
+    return getattr(pending.request, "max_wait_ms", 0)
 
 
 def _brokers(ids: Sequence[int]) -> str:

@@ -32,7 +32,7 @@ from typing import Final
 from kcluster.client_core.consumer import Consumed, ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import Coordination
-from kcluster.client_core.exchange import ASK_AGAIN, Exchange
+from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.membership import CONSUMER, Membership, MembershipSettings, State
 from kcluster.client_core.offsets import GroupOffsets
 from kcluster.client_core.topic_pattern import TopicPattern
@@ -406,15 +406,5 @@ class GroupConsumerCore:
         if self._pattern is not None or self._descriptions == self.exchange.descriptions:
             return
         self._descriptions = self.exchange.descriptions
-        for topic in self.membership.topics:
-            view = self.exchange.topics.get(topic)
-            if view is None:
-                continue
-            if not view.error:
-                self._missing.discard(topic)
-            elif topic not in self._missing and (
-                view.error not in ASK_AGAIN or self.exchange.is_missing(view, now_ms)
-            ):
-                self._missing.add(topic)
-                message = f"there is no topic {topic} ({view.error.name})"
-                self.consumer.problems.append((None, ApiError(view.error, message)))
+        missing = self.exchange.newly_missing(self.membership.topics, self._missing, now_ms)
+        self.consumer.problems += [(None, error) for error in missing]

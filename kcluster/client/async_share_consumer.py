@@ -1,0 +1,53 @@
+"""AsyncShareConsumer: the member of a share group for programs that use asyncio.
+
+    async with AsyncShareConsumer("localhost:19092", "jobs", group="workers") as consumer:
+        async for record in consumer:
+            ...
+
+What `asynchronous.py` says about the other clients holds for this one, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from kcluster.client.driver import Transport
+from kcluster.client.in_event_loop import AsyncRunner
+from kcluster.client.running import Deadline
+from kcluster.client.share_calls import ShareCalls
+from kcluster.client_core.share_records import Acquired
+
+
+class AsyncShareConsumer(ShareCalls, AsyncRunner):
+    """`kcluster.client.ShareConsumer` for asyncio: the same arguments and methods. `poll`, `commit`
+    and `close` are to be awaited."""
+
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
+        self._send_soon()  # The first requests do not wait until the program calls a method.
+
+    async def __aenter__(self) -> AsyncShareConsumer:
+        await self._connected()
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        await self._end(has_finished=kind is None)
+
+    async def __aiter__(self) -> AsyncIterator[Acquired]:
+        """Yields records, and never ends. See `ShareConsumer.__iter__`."""
+        while True:
+            taken = await self._run(self._poll(Deadline(None), 1, for_loop=True))
+            while taken:
+                yield taken[0]
+                taken = self._next_in_loop()
+
+    async def close(self) -> None:
+        """Send the last acknowledgements, release all other records, and leave the group."""
+        await self._end(has_finished=False)
+
+    async def _end(self, *, has_finished: bool) -> None:
+        try:
+            if self._failure is None:
+                await self._run(self._leave(has_finished=has_finished))
+        finally:
+            self._close()

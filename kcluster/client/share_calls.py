@@ -1,0 +1,256 @@
+"""The constructor and the methods that ShareConsumer and AsyncShareConsumer share.
+
+Those that wait are generators; see `running.py`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from kcluster.client.arguments import checked
+from kcluster.client.connect import Target, Where
+from kcluster.client.consumer_session import new_member_id, subscription
+from kcluster.client.driver import STEP_MS_MAX
+from kcluster.client.running import CALLBACKS, Deadline, Runner, Waiting, WaitingMethod
+from kcluster.client.security import ClientSecurity
+from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
+from kcluster.client_core.share_records import Acknowledged, Acquired
+from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
+from kcluster.forks import not_here
+from kcluster.model import TopicPartition
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+
+IMPLICIT: Final = "implicit"
+EXPLICIT: Final = "explicit"
+
+COMMIT_S: Final = 30.0
+"""Default timeout of `commit`."""
+
+
+class ShareCalls(Runner):
+    """The constructor and the methods that ShareConsumer and AsyncShareConsumer share."""
+
+    _core: ShareConsumerCore
+
+    @checked
+    def __init__(
+        self,
+        where: Where | None = None,
+        topics: str | re.Pattern[str] | Iterable[str] = (),
+        settings: ShareSettings | None = None,
+        *,
+        group: str = "",
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        acknowledgement: str = IMPLICIT,
+        max_records: int | None = None,
+        on_acknowledged: Callable[[Acknowledged], None] | None = None,
+        patience: Patience | None = None,
+    ) -> None:
+        """Join the share group `group`, and read `topics`. These and `where`, `cluster`, `user`
+        and `security` are as for `Consumer`. The setting `share.auto.offset.reset` of the group
+        says where a new group begins; by default, at the end.
+
+        `acknowledgement="implicit"`: the next `poll` or `commit` accepts the records of the last
+        `poll`, and so does the end of a `with` block without an exception. `"explicit"`: each
+        record needs `accept`, `release`, `reject` or `renew` before the next `poll`.
+
+        `max_records`: acquire at most this many records at a time. Without it, brokers lock about
+        500 records each, in whole batches. Set it if a record takes long to process.
+
+        `on_acknowledged` is called with the result of each range of acknowledged offsets, during
+        `poll`, `commit` and `close`."""
+        names = subscription(topics)
+        if not (group and names):
+            raise ArgumentError(
+                f"{type(self).__name__} needs {'topics' if group else 'a group'}", "",
+                f'{type(self).__name__}("localhost:19092", "jobs", group="workers")', 2,
+            )  # fmt: skip
+        if acknowledgement not in (IMPLICIT, EXPLICIT):
+            raise UsageError(
+                f"acknowledgement cannot be {acknowledgement!r}",
+                f"it must be {IMPLICIT} or {EXPLICIT}", f'acknowledgement="{EXPLICIT}"', 2,
+            )  # fmt: skip
+        chosen = settings or ShareSettings()
+        if max_records is not None:
+            chosen = dataclasses.replace(chosen, max_records=max_records, is_strict=True)
+        self._is_implicit = acknowledgement == IMPLICIT
+        self._on_acknowledged = on_acknowledged
+        self._results: deque[Acknowledged] = deque()
+        """The results for which `on_acknowledged` was not called yet."""
+        self._errors: dict[TopicPartition, ApiError | None] = {}
+        """The next result of `commit`."""
+        self._is_in_loop = False
+        """Whether a loop over this consumer has got a record, and has not asked for the next."""
+
+        def make_core(brokers: list[int]) -> ShareConsumerCore:
+            exchange = Exchange(brokers, patience)
+            return ShareConsumerCore(exchange, group, names, new_member_id(), chosen)
+
+        super().__init__(Target(where, cluster, security, user), make_core)
+        self._core.join(self._now_ms())
+
+    @property
+    def assignment(self) -> list[TopicPartition]:
+        """The partitions that this consumer reads, sorted. Other members may read them, too."""
+        with self._lock:
+            return sorted(self._core.membership.owned)
+
+    @property
+    def lock_ms(self) -> int | None:
+        """For how long a record is locked after its fetch or renewal; None before the first
+        response."""
+        return self._core.lock_ms
+
+    # --- acknowledgements
+
+    def accept(self, record: Acquired) -> None:
+        """Say that this record is processed. Like the other acknowledgements, this is sent with
+        the next `poll` or `commit`, or after 100 ms."""
+        self._acknowledge(record, AcknowledgeType.ACCEPT)
+
+    def release(self, record: Acquired) -> None:
+        """Have the group deliver this record again, unless it has reached the delivery limit."""
+        self._acknowledge(record, AcknowledgeType.RELEASE)
+
+    def reject(self, record: Acquired) -> None:
+        """Say that this record cannot be processed. The group does not deliver it again."""
+        self._acknowledge(record, AcknowledgeType.REJECT)
+
+    def renew(self, record: Acquired) -> None:
+        """Start the lock of this record again (KIP-1222). Until the record is accepted, released or
+        rejected, each `poll` returns it again, and no new records. A record whose renewal has
+        failed is not returned again."""
+        self._acknowledge(record, AcknowledgeType.RENEW)
+
+    def _acknowledge(self, record: Acquired, kind: AcknowledgeType) -> None:
+        # `checked` would take longer than the acknowledgement.
+        if not isinstance(record, Acquired):
+            name, given = kind.name.lower(), type(record).__name__
+            raise ArgumentError(f"{name}: record must be a record of `poll`, not {given}")
+        with self._lock:
+            core = self._usable()
+            had_unsent = core.has_unsent
+            core.acknowledge(record, kind, self._now_ms())
+            if not had_unsent:
+                self._send_soon()
+
+    def _usable(self) -> ShareConsumerCore:
+        if self._is_copy:
+            raise not_here(self)
+        if self._core.is_closing:
+            kind = type(self).__name__
+            raise UsageError(
+                f"this {kind} is closed", "its records were released", f"create a new {kind}"
+            )
+        return self._core
+
+    def _finish_last(self) -> None:
+        """In implicit mode, accept the records that were returned last. The record at which a loop
+        was left is released instead, because the program may not have processed it."""
+        if self._is_implicit:
+            kind = AcknowledgeType.RELEASE if self._is_in_loop else AcknowledgeType.ACCEPT
+            self._core.acknowledge_rest(kind, self._now_ms())
+        self._is_in_loop = False
+
+    def _collect(self) -> None:
+        results = self._core.results
+        for result in results:
+            self._errors[result.tp] = self._errors.get(result.tp) or result.error
+        if self._on_acknowledged is not None:
+            self._results += results
+        results.clear()
+
+    def _call_back(self) -> None:
+        while self._results and self._on_acknowledged is not None:
+            self._on_acknowledged(self._results.popleft())
+
+    # --- waiting
+
+    @WaitingMethod
+    def poll(self, timeout_ms: float = 500, limit: int | None = None) -> Waiting[list[Acquired]]:
+        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
+
+        Raises ApiError when the group refuses this member, and once for each topic or partition
+        that cannot be read and for each damaged batch, which is rejected. In explicit mode, it
+        raises UsageError while a record of the last `poll` has no acknowledgement."""
+        if limit is not None and limit < 0:
+            raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
+        return (yield from self._poll(Deadline(timeout_ms), limit))
+
+    def _poll(
+        self, deadline: Deadline, limit: int | None, *, for_loop: bool = False
+    ) -> Waiting[list[Acquired]]:
+        core = self._usable()
+        self._finish_last()
+        has_waited = False
+        while True:
+            # Callbacks and errors come first. After an exception, the next call would accept
+            # records that the program has never seen.
+            self._collect()
+            yield CALLBACKS
+            if core.problems:
+                raise core.problems.pop(0)
+            if core.problem is not None:
+                raise core.problem
+            if is_over := has_waited and deadline.is_over:
+                taken = core.take(self._now_ms(), limit)  # Nobody would wait for another fetch.
+            else:
+                taken = core.poll(self._now_ms(), limit, wants_more=for_loop)
+            if taken or is_over:
+                self._is_in_loop = for_loop and bool(taken)
+                self._send_soon()
+                return taken
+            has_waited = True
+            yield min(deadline.left_ms, STEP_MS_MAX)
+
+    def _next_in_loop(self) -> list[Acquired]:
+        """The loop has finished its record. Returns the next one, if one is buffered."""
+        with self._lock:
+            core = self._usable()
+            had_unsent, self._is_in_loop = core.has_unsent, False
+            self._finish_last()
+            taken = core.take(self._now_ms(), 1)
+            self._is_in_loop = bool(taken)
+            if taken and not had_unsent:
+                self._send_soon()
+            return taken
+
+    @WaitingMethod
+    def commit(self, timeout_s: float = COMMIT_S) -> Waiting[dict[TopicPartition, ApiError | None]]:
+        """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
+        the records that were returned last.
+
+        The result has each partition with acknowledgements since the last `commit`: None if all are
+        confirmed, otherwise the first error. Records with an error may be delivered again."""
+        deadline, core = Deadline(timeout_s * 1000), self._usable()
+        self._is_in_loop = False
+        self._finish_last()
+        core.commit(self._now_ms())
+        while core.unsettled and not deadline.is_over:
+            yield deadline.left_ms
+        self._collect()
+        late = {
+            tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout_s:g} s")
+            for tp in core.unsettled
+        }
+        yield CALLBACKS
+        errors, self._errors = self._errors, {}
+        return errors | {tp: errors.get(tp) or error for tp, error in late.items()}
+
+    def _leave(self, *, has_finished: bool) -> Waiting[None]:
+        """Close the state machine. `has_finished`: the program has processed the last records."""
+        core = self._core
+        if has_finished:
+            self._finish_last()
+        core.close(self._now_ms())
+        while not core.is_closed:
+            yield STEP_MS_MAX
+        self._collect()
+        yield CALLBACKS

@@ -1,0 +1,53 @@
+"""ShareConsumer: reads topics as a queue, as a member of a share group (KIP-932).
+
+    with ShareConsumer("localhost:19092", "jobs", group="workers") as consumer:
+        for record in consumer:
+            ...
+
+A background thread sends heartbeats and acknowledgements while the program processes records. The
+state machine is in `client_core/share_consumer.py`.
+
+One thread at a time can wait in a method of a consumer. Any thread can acknowledge a record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kcluster.client.in_threads import OneThreadRunner
+from kcluster.client.running import Deadline
+from kcluster.client.share_calls import ShareCalls
+from kcluster.client_core.share_records import Acquired
+
+
+class ShareConsumer(ShareCalls, OneThreadRunner):
+    """Reads records as a member of a share group. Each record is locked for one member, until that
+    member acknowledges it or the lock ends."""
+
+    def __enter__(self) -> ShareConsumer:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._end(has_finished=kind is None)
+
+    def __iter__(self) -> Iterator[Acquired]:
+        """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
+        for the next one. After `break` or an exception, the current record is released."""
+        while True:
+            taken = self._run(self._poll(Deadline(None), 1, for_loop=True))
+            while taken:
+                yield taken[0]
+                taken = self._next_in_loop()
+
+    def close(self) -> None:
+        """Send the last acknowledgements, release all other records, and leave the group. As in
+        Java, this does not accept the records of the last `poll`: call `commit` before."""
+        self._end(has_finished=False)
+
+    def _end(self, *, has_finished: bool) -> None:
+        if self._is_closed or self._is_copy:
+            return
+        try:
+            self._run(self._leave(has_finished=has_finished))
+        finally:
+            self._close()

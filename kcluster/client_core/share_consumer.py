@@ -1,0 +1,556 @@
+"""The state machine of a consumer that is a member of a share group (KIP-932).
+
+    membership --partitions--> ShareFetch --> buffered --poll--> held --acknowledge--> session
+                                   ^                                                      |
+                                   '------- with the next fetch, or ShareAcknowledge -----'
+
+A record is locked for this member from the moment of the fetch. So only `poll` sends fetches, and
+only when no record is buffered or held. Therefore no fetch waits at a broker for which an
+acknowledgement can come up. A fetch that carries acknowledgements does not wait for records, so
+that their results arrive at once. Records that are still buffered after half of the lock duration
+are released.
+
+All leaders are asked at the same time, each for `max_records`. With a strict limit they are asked
+in turn, as by Java's ShareConsumeRequestManager, so that the limit holds for all of them together.
+
+Each acknowledged offset gets exactly one entry in `results`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from kcluster.client_core.coordination import Coordination
+from kcluster.client_core.exchange import ASK_AGAIN, Exchange, Outgoing
+from kcluster.client_core.member import MembershipSettings, State
+from kcluster.client_core.share_membership import ShareMembership
+from kcluster.client_core.share_records import END, Acknowledged, Acquired, AcquiredBatches
+from kcluster.client_core.share_session import (
+    SESSION_ERRORS,
+    Answers,
+    SharePartition,
+    ShareSession,
+)
+from kcluster.client_core.topic_pattern import TopicPattern
+from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.model import NO_LEADER, TopicId, TopicPartition, counted
+from kcluster.wire.error_answers import refusal
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+from kcluster.wire.messages.share_fetch import ShareFetchRequest
+
+LINGER_MS: Final = 100
+"""An acknowledgement is sent after this time, unless `poll` or `commit` sends it before."""
+
+TURN_MS: Final = 50
+"""With a strict limit and several leaders, how long each of them waits for records."""
+
+INT32_MAX: Final = 0x7FFFFFFF
+
+TEMPORARY: Final = (ASK_AGAIN - {ErrorCode.CORRUPT_MESSAGE}) | SESSION_ERRORS | {
+    ErrorCode.NONE, ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.INCONSISTENT_TOPIC_ID,
+    ErrorCode.FENCED_STATE_EPOCH,
+}  # fmt: skip
+"""Errors of a fetch that are not reported in `problems`. NONE stands for a missing response."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShareSettings:
+    """How a member of a share group fetches. The names of Kafka's settings stand in brackets."""
+
+    max_records: int = 500
+    """How many records a fetch asks for (`max.poll.records`). A broker adds the rest of the last
+    batch."""
+    is_strict: bool = False
+    """The member acquires at most `max_records` at a time (`share.acquire.mode=record_limit`,
+    KIP-1206). A broker before Kafka 4.2 still locks whole batches."""
+    max_wait_ms: int = 500
+    """How long a broker waits for records before it answers (`fetch.max.wait.ms`)."""
+    buffer_bytes: int = 32 << 20
+    """The most memory for fetched records. A larger batch is still read."""
+    max_poll_ms: int = 300_000
+    """A member that neither polls nor acknowledges for this time leaves the group, so that others
+    get its partitions. It joins again with the next poll (`max.poll.interval.ms`)."""
+    close_ms: int = 5_000
+    """How long a member that closes waits for the brokers."""
+
+    def __post_init__(self) -> None:
+        for name in ("max_records", "max_wait_ms", "buffer_bytes", "max_poll_ms", "close_ms"):
+            value = getattr(self, name)
+            if type(value) is not int or not 0 < value <= INT32_MAX:
+                raise UsageError(
+                    f"{name} cannot be {value!r}", f"it must be an int from 1 to {INT32_MAX}", "", 2
+                )
+
+
+@dataclass(slots=True, eq=False)
+class _Locked:
+    """The records of one partition that one fetch has acquired."""
+
+    session: ShareSession
+    partition: SharePartition
+    batches: AcquiredBatches
+    release_at_ms: int
+    """When the records that are still buffered are released."""
+    held: dict[int, Acquired] = field(default_factory=dict)
+    """The records that were returned and have no final acknowledgement, by offset."""
+    to_renew: set[int] = field(default_factory=set)
+    """The held offsets whose renewal was not sent yet."""
+    renewed: dict[int, bool | None] = field(default_factory=dict)
+    """The held offsets that were renewed since they were last returned, and whether the broker has
+    confirmed that; None until it answers."""
+
+
+class ShareConsumerCore:
+    def __init__(
+        self,
+        exchange: Exchange,
+        group: str,
+        topics: list[str] | re.Pattern[str],
+        member_id: str,
+        settings: ShareSettings | None = None,
+    ) -> None:
+        """`member_id`: a unique id. Kafka requires a UUID in base64."""
+        self.exchange = exchange
+        self.settings = settings = settings or ShareSettings()
+        self.results: list[Acknowledged] = []
+        """The results of acknowledgements, oldest first. The caller removes them from this list."""
+        self.problems: list[ApiError] = []
+        """Missing topics, damaged batches and refused fetches. The caller removes them."""
+        self.lock_ms: int | None = None
+        """The lock duration that a broker has named last."""
+        self._pattern: TopicPattern | None = None
+        if isinstance(topics, re.Pattern):
+            self._pattern, topics = TopicPattern(exchange, topics, self._listed), []
+        self.membership = ShareMembership(
+            Coordination(exchange, group), topics,
+            MembershipSettings(leave_ms=settings.close_ms), member_id,
+        )  # fmt: skip
+        self._sessions: dict[int, ShareSession] = {}
+        """By broker id."""
+        self._buffered: deque[_Locked] = deque()
+        self._holding: list[_Locked] = []
+        self._fetched_ms: dict[int, int] = {}
+        """When each broker was last asked for records, in the order of these requests."""
+        self._fetching: set[int] = set()
+        self._empty: set[int] = set()
+        """The brokers whose last response had no records."""
+        self._put_off_until_ms: dict[TopicPartition, int] = {}
+        self._wakes_at_ms = 0
+        self._reported: dict[TopicPartition, ErrorCode] = {}
+        self._missing: set[str] = set()
+        self._send_at_ms: int | None = None
+        """When the acknowledgements that wait are sent."""
+        self._due: set[ShareSession] = set()
+        """The sessions that send their acknowledgements as soon as no request is in flight."""
+        self._poll_by_ms: int | None = None
+        self._close_by_ms: int | None = None
+        exchange.on_metadata = self._described
+
+    # --- called by the owner
+
+    def join(self, now_ms: int) -> None:
+        self._poll_by_ms = now_ms + self.settings.max_poll_ms
+        if self._pattern is not None:
+            self._pattern.list_topics(now_ms)
+            return
+        for topic in self.membership.topics:
+            self.exchange.follow(topic, now_ms)
+        self.membership.join(now_ms)
+
+    def poll(
+        self, now_ms: int, limit: int | None = None, *, wants_more: bool = False
+    ) -> list[Acquired]:
+        """Return records, at most `limit`. If there are none, ask the leaders for that many, or
+        with `wants_more` for `max_records`. Call this again after each response and each deadline,
+        as long as the program waits for records.
+
+        Renewed records are returned once more, before any others. Raises UsageError while a
+        returned record has no acknowledgement."""
+        taken = self.take(now_ms, limit)
+        self.membership.come_back(now_ms)
+        if not (taken or self._holding or self._buffered or limit == 0 or self.is_closing):
+            self._fetch(None if wants_more else limit, now_ms)
+        self.commit(now_ms)
+        return taken
+
+    def take(self, now_ms: int, limit: int | None = None) -> list[Acquired]:
+        """The part of `poll` that returns records. It sends no request."""
+        settings = self.settings
+        self._poll_by_ms = now_ms + settings.max_poll_ms
+        room = END if limit is None else limit
+        if settings.is_strict:
+            room = min(room, settings.max_records)
+        taken = self._take_renewed(room) if self._holding else []
+        if self._holding:
+            return taken
+        free_bytes = max(1, settings.buffer_bytes // 2)
+        while self._buffered and len(taken) < room and free_bytes > 0:
+            locked = self._buffered[0]
+            if not self._gives_back(locked, now_ms):
+                records, size = locked.batches.take(room - len(taken), free_bytes)
+                free_bytes -= size
+                if records:
+                    locked.held = {each.record.offset: each for each in records}
+                    self._holding.append(locked)
+                    taken += records
+            if locked.batches.left:
+                break
+            self._buffered.popleft()
+        if self._buffered and not taken and room:
+            self.exchange.later(now_ms, self.pump)  # Only records of other members were decoded.
+        return taken
+
+    def acknowledge(self, record: Acquired, kind: AcknowledgeType, now_ms: int) -> None:
+        """Acknowledge a record that `poll` has returned. Raises UsageError for any other record,
+        and for one that is already accepted, released or rejected."""
+        offset = record.record.offset
+        for locked in self._holding:
+            if locked.held.get(offset) is record:
+                break
+        else:
+            raise UsageError(
+                f"the record at offset {offset} of {record.tp} cannot be acknowledged",
+                "it is already acknowledged, its renewal has failed, or this consumer has not"
+                " returned it", "", 2,
+            )  # fmt: skip
+        self._poll_by_ms = now_ms + self.settings.max_poll_ms
+        if kind is AcknowledgeType.RENEW:
+            locked.renewed[offset] = None
+            locked.to_renew.add(offset)
+        else:
+            del locked.held[offset]
+            if locked.renewed:
+                locked.renewed.pop(offset, None)
+                locked.to_renew.discard(offset)
+            if not locked.held:
+                self._holding.remove(locked)
+            locked.session.add(locked.partition, offset, offset, kind)
+        if self._send_at_ms is None:
+            self._send_at_ms = now_ms + LINGER_MS
+
+    def acknowledge_rest(self, kind: AcknowledgeType, now_ms: int) -> None:
+        """Accept, release or reject all returned records that have no acknowledgement."""
+        for locked in list(self._holding):
+            held = locked.held
+            first, last = next(iter(held)), next(reversed(held))
+            if locked.renewed or last - first + 1 != len(held):
+                for offset in sorted(held.keys() - locked.renewed.keys()):
+                    self.acknowledge(held[offset], kind, now_ms)
+                continue
+            locked.held = {}
+            self._holding.remove(locked)
+            locked.session.add(locked.partition, first, last, kind)
+            if self._send_at_ms is None:
+                self._send_at_ms = now_ms + LINGER_MS
+
+    def commit(self, now_ms: int) -> None:
+        """Send the acknowledgements that wait. They have their results when `unsettled` is
+        empty."""
+        self._send_at_ms = now_ms
+        self.pump(now_ms)
+
+    @property
+    def unsettled(self) -> set[TopicPartition]:
+        """The partitions with acknowledgements that have no result yet."""
+        found = {locked.partition.tp for locked in self._holding if locked.to_renew}
+        for session in self._sessions.values():
+            found.update(one.tp for one in (*session.waiting, *session.sent))
+        return found
+
+    @property
+    def has_unsent(self) -> bool:
+        """Whether a deadline is set for sending acknowledgements."""
+        return self._send_at_ms is not None
+
+    def close(self, now_ms: int) -> None:
+        """Send the last acknowledgements, end the sessions and leave the group. The brokers release
+        all other records. `is_closed` is true after `close_ms` at the latest."""
+        if self._close_by_ms is None:
+            self._close_by_ms = now_ms + self.settings.close_ms
+            self._buffered.clear()
+            self._holding.clear()
+            self.membership.leave(now_ms)
+            self.pump(now_ms)
+
+    @property
+    def is_closing(self) -> bool:
+        return self._close_by_ms is not None
+
+    @property
+    def is_closed(self) -> bool:
+        return self.is_closing and not self._sessions and self.membership.state is State.OUT
+
+    @property
+    def problem(self) -> ApiError | None:
+        """Why this consumer is no longer a member, if that is so."""
+        return self.membership.problem
+
+    def unsupported(self, outgoing: Outgoing) -> None:
+        """The broker lacks the API of this request. That counts as the error UNSUPPORTED_VERSION,
+        with which a broker answers whose share groups are turned off."""
+        response = refusal(outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION)
+        self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, response))
+
+    def next_deadline(self) -> int | None:
+        deadlines = (
+            self.exchange.next_deadline(),
+            self.membership.next_deadline(),
+            self._send_at_ms,
+            self._poll_by_ms,
+            self._buffered[0].release_at_ms if self._buffered else None,
+            self._close_by_ms if self._sessions else None,
+        )
+        return min((each for each in deadlines if each is not None), default=None)
+
+    def tick(self, now_ms: int) -> None:
+        self.exchange.tick(now_ms)
+        self.pump(now_ms)
+
+    def pump(self, now_ms: int) -> None:
+        """Send the heartbeats and acknowledgements that are due."""
+        if self._poll_by_ms is not None and now_ms >= self._poll_by_ms:
+            self._poll_by_ms = None
+            self.membership.go_away(now_ms)
+        self.membership.pump(now_ms)
+        while self._buffered and self._gives_back(self._buffered[0], now_ms):
+            self._buffered.popleft()
+        if self._send_at_ms is not None and now_ms >= self._send_at_ms:
+            self._send_at_ms = None
+            self._due.update(one for one in self._sessions.values() if one.waiting)
+            self._due.update(locked.session for locked in self._holding if locked.to_renew)
+        for session in [*self._sessions.values(), *(one.session for one in self._holding)]:
+            if session in self._due and not (session.is_asking or self.is_closing):
+                self._send(session, now_ms)
+        self._due = {session for session in self._due if not session.is_over}
+        for broker_id, session in list(self._sessions.items()):
+            if self._close_by_ms is not None and now_ms >= self._close_by_ms:
+                session.give_up()
+            if session.is_over:
+                del self._sessions[broker_id]
+            elif self.is_closing and not session.is_asking:
+                # A fetch in flight could acquire records after the end of its session.
+                session.acknowledge(self._acknowledged, now_ms, closes=True)
+
+    # --- topics
+
+    def _listed(self, topics: list[str], now_ms: int) -> None:
+        """These topics match the pattern."""
+        assert self._pattern is not None
+        member = self.membership
+        member.subscribe(topics, now_ms)
+        self._pattern.forget_deleted({tp.topic for tp in member.owned})
+        if topics and member.state is State.OUT and not (member.problem or self.is_closing):
+            member.join(now_ms)
+
+    def _described(self, now_ms: int) -> None:
+        if self._pattern is None:
+            topics = self.membership.topics
+            self.problems += self.exchange.newly_missing(topics, self._missing, now_ms)
+        self.pump(now_ms)
+
+    # --- buffered and held records
+
+    def _gives_back(self, locked: _Locked, now_ms: int) -> bool:
+        """Drop buffered records whose lock has ended or ends soon. Returns whether it did."""
+        session = locked.session
+        if not session.is_over:
+            is_leader = self.exchange.leader(locked.partition.tp) == session.broker_id
+            if is_leader and now_ms < locked.release_at_ms:
+                return False
+            locked.batches.skip(END, AcknowledgeType.RELEASE)
+            self._due.add(session)
+        locked.batches.drop()
+        return True
+
+    def _take_renewed(self, limit: int) -> list[Acquired]:
+        """The records whose renewal is confirmed, once all renewals have their results."""
+        if count := sum(len(locked.held) - len(locked.renewed) for locked in self._holding):
+            raise UsageError(
+                f"the last poll has returned {counted(count, 'record')} without an acknowledgement",
+                "each record needs one before the next poll",
+                "call accept, release, reject or renew for each record", 2,
+            )  # fmt: skip
+        taken: list[Acquired] = []
+        if any(None in locked.renewed.values() for locked in self._holding):
+            return taken
+        for locked in self._holding:
+            for offset, is_confirmed in sorted(locked.renewed.items()):
+                if not is_confirmed:
+                    del locked.held[offset], locked.renewed[offset]
+                elif len(taken) < limit:
+                    del locked.renewed[offset]
+                    taken.append(locked.held[offset])
+        self._holding = [locked for locked in self._holding if locked.held]
+        return taken
+
+    # --- acknowledgements
+
+    def _send(self, session: ShareSession, now_ms: int) -> None:
+        """Send the acknowledgements of a session, and its renewals in a request of their own. Those
+        of a partition fail together, and a refused renewal must not undo the others."""
+        if session.waiting:
+            session.acknowledge(self._acknowledged, now_ms)
+            return
+        self._due.discard(session)
+        asked = [(one, one.to_renew) for one in self._holding if one.session is session]
+        for locked, offsets in asked:
+            locked.to_renew = set()
+            for offset in sorted(offsets):
+                session.add(locked.partition, offset, offset, AcknowledgeType.RENEW)
+
+        def done(response: Any, answers: Answers, now_ms: int) -> None:
+            for locked, offsets in asked:
+                data = None if session.is_over else answers.get(locked.partition)
+                for offset in (offsets - locked.to_renew) & locked.renewed.keys():
+                    locked.renewed[offset] = data is not None and not data.error_code
+            self._note_no_renewal(session, [response, *answers.values()] if response else [])
+            self._acknowledged(response, answers, now_ms)
+
+        if session.waiting:
+            session.acknowledge(done, now_ms, renews=True)
+        elif session.is_over:
+            for locked, _ in asked:
+                locked.renewed = dict.fromkeys(locked.renewed, False)
+
+    def _note_no_renewal(self, session: ShareSession, answers: list[Any]) -> None:
+        """Report it if the broker renews no locks at all. In version 1 the type is invalid. If the
+        group's setting forbids it, only the message differs from that of a lock that has ended."""
+        for answer in answers:
+            code = ErrorCode(answer.error_code)
+            if code is ErrorCode.INVALID_REQUEST or "renew" in (answer.error_message or "").lower():
+                why = (
+                    f"broker {session.broker_id} does not renew locks: that needs Kafka 4.2 or"
+                    " later, and a group with share.renew.acknowledge.enable=true"
+                )
+                self.problems.append(ApiError(code, why))
+                return
+
+    def _acknowledged(self, response: Any, answers: Answers, now_ms: int) -> None:
+        if response is not None and response.acquisition_lock_timeout_ms > 0:
+            self.lock_ms = response.acquisition_lock_timeout_ms
+        self.pump(now_ms)
+
+    # --- fetching
+
+    def _fetch(self, limit: int | None, now_ms: int) -> None:
+        settings, led = self.settings, self._by_leader(now_ms)
+        for broker_id, session in self._sessions.items():
+            if broker_id not in led and not (session.is_asking or session.is_over):
+                session.acknowledge(self._acknowledged, now_ms, closes=True)
+        leaders = [broker_id for broker_id, partitions in led.items() if partitions]
+        wait_ms = settings.max_wait_ms
+        if settings.is_strict:
+            # A leader that hangs holds up the others only for `another_ms`.
+            late_ms = now_ms - TURN_MS - self.exchange.patience.another_ms
+            if any(self._fetched_ms[broker_id] > late_ms for broker_id in self._fetching):
+                return
+            if len(leaders) > 1:
+                wait_ms = min(wait_ms, TURN_MS) if self._empty.issuperset(leaders) else 0
+            turns = {broker_id: turn for turn, broker_id in enumerate(self._fetched_ms)}
+            leaders = [one for one in leaders if one not in self._fetching]
+            leaders = sorted(leaders, key=lambda one: turns.get(one, -1))[:1]
+        count = settings.max_records if limit is None else min(limit, settings.max_records)
+        for broker_id in leaders:
+            session, partitions = self._session(broker_id), led[broker_id]
+            # An acknowledgement in a fetch would add its partition to the session.
+            if session.is_asking or not session.waiting.keys() <= set(partitions):
+                continue
+            request = ShareFetchRequest(
+                max_wait_ms=0 if session.waiting else wait_ms,
+                min_bytes=1,
+                max_bytes=max(1, settings.buffer_bytes // 2 // len(led)),
+                max_records=count,
+                batch_size=count,
+                share_acquire_mode=int(settings.is_strict),
+            )
+            self._fetching.add(broker_id)
+            self._fetched_ms.pop(broker_id, None)
+            self._fetched_ms[broker_id] = now_ms
+            session.fetch(request, partitions, partial(self._fetched, session, partitions), now_ms)
+
+    def _by_leader(self, now_ms: int) -> dict[int, list[SharePartition]]:
+        """The leaders of the assigned partitions, each with those that can be fetched now."""
+        led: dict[int, list[SharePartition]] = {}
+        for tp in sorted(self.membership.owned):
+            topic_id, leader = self.exchange.topics[tp.topic].topic_id, self.exchange.leader(tp)
+            if topic_id not in self.membership.topic_ids:
+                continue
+            is_due = now_ms >= self._put_off_until_ms.get(tp, 0)
+            if leader != NO_LEADER:
+                partitions = led.setdefault(leader, [])
+                if is_due:
+                    partitions.append(SharePartition(TopicId(topic_id), tp))
+            elif is_due:
+                self._put_off(tp, ErrorCode.LEADER_NOT_AVAILABLE, None, now_ms)
+        return led
+
+    def _session(self, broker_id: int) -> ShareSession:
+        session = self._sessions.get(broker_id)
+        if session is None or session.is_over:
+            member = self.membership
+            session = self._sessions[broker_id] = ShareSession(
+                self.exchange, broker_id, member.coordination.key, member.member_id,
+                self.results.append,
+            )  # fmt: skip
+        return session
+
+    def _put_off(self, tp: TopicPartition, code: ErrorCode, why: str | None, now_ms: int) -> None:
+        """Fetch a partition again after a pause. An error that may last is reported once."""
+        exchange = self.exchange
+        until_ms = now_ms + exchange.patience.pause_ms(exchange.waits.note(tp, now_ms, code))
+        if until_ms != self._wakes_at_ms:
+            self._wakes_at_ms = until_ms
+            exchange.later(until_ms, self.pump)  # The owner polls again after this deadline.
+        self._put_off_until_ms[tp] = until_ms
+        exchange.refresh_soon(now_ms)
+        if code not in TEMPORARY and self._reported.get(tp) is not code:
+            self._reported[tp] = code
+            self.problems.append(ApiError(code, f"{tp}: {why or code.name}"))
+
+    def _fetched(
+        self,
+        session: ShareSession,
+        partitions: list[SharePartition],
+        response: Any,
+        answers: Answers,
+        now_ms: int,
+    ) -> None:
+        self._fetching.discard(session.broker_id)
+        self._empty.add(session.broker_id)
+        if response is not None and response.acquisition_lock_timeout_ms > 0:
+            self.lock_ms = response.acquisition_lock_timeout_ms
+        for partition in partitions:
+            tp, data = partition.tp, answers.get(partition)
+            if response is None:
+                self._put_off(tp, ErrorCode.NONE, None, now_ms)
+            elif response.error_code:
+                self._put_off(tp, ErrorCode(response.error_code), response.error_message, now_ms)
+            elif data is not None and data.error_code:
+                code, leader = ErrorCode(data.error_code), data.current_leader
+                # With other errors, `current_leader` has its default, which is broker 0.
+                has_moved = code in (
+                    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+                    ErrorCode.FENCED_LEADER_EPOCH,
+                )
+                if not (
+                    has_moved
+                    and leader.leader_id in self.exchange.brokers
+                    and self.exchange.learn_leader(tp, leader.leader_id, leader.leader_epoch)
+                ):
+                    self._put_off(tp, code, data.error_message, now_ms)
+            else:
+                if self._put_off_until_ms.pop(tp, None) is not None:
+                    self.exchange.waits.end(tp)
+                    self._reported.pop(tp, None)
+                if data is not None and data.acquired_records and not self.is_closing:
+                    self._empty.discard(session.broker_id)
+                    batches = AcquiredBatches(
+                        tp, data, partial(session.add, partition), self.problems.append
+                    )
+                    release_at_ms = now_ms + (self.lock_ms or INT32_MAX) // 2
+                    self._buffered.append(_Locked(session, partition, batches, release_at_ms))
+        self.pump(now_ms)

@@ -1,0 +1,80 @@
+"""The state machine of a member of a share group (KIP-932).
+
+It has the states of `consumer_membership.py`, and sends ShareGroupHeartbeat. Members can have the
+same partition, so a member gives up a partition at once, and does not report what it owns.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from kcluster.client_core.consumer_membership import ConsumerMembership
+from kcluster.client_core.coordination import Coordination
+from kcluster.client_core.member import MembershipSettings
+from kcluster.errors import ErrorCode
+from kcluster.model import TopicPartition
+from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+
+FIRST_HEARTBEAT_MS: Final = 100
+"""Kafka assigns a partition only after it has initialized its state, and names 5 s as the time
+until the next heartbeat. So a new member without partitions asks again after this time, which
+doubles with each heartbeat."""
+
+REASONS: Final = {
+    ErrorCode.UNSUPPORTED_VERSION: "the cluster has no share groups: they need the feature"
+    " share.version=1, which is the default from Kafka 4.2 on",
+    ErrorCode.GROUP_ID_NOT_FOUND: "it is not a share group: another kind of group has this id",
+}
+
+
+class _NothingToCommit:
+    """The `Owner` of a share group's partitions. The consumer reads `owned` before each fetch."""
+
+    def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        pass
+
+    def revoke(
+        self, partitions: list[TopicPartition], now_ms: int, then: Callable[[int], None]
+    ) -> None:
+        then(now_ms)
+
+    def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        pass
+
+
+class ShareMembership(ConsumerMembership):
+    def __init__(
+        self,
+        coordination: Coordination,
+        topics: list[str],
+        settings: MembershipSettings,
+        member_id: str,
+    ) -> None:
+        super().__init__(coordination, topics, _NothingToCommit(), settings, member_id)
+        self.topic_ids: set[bytes] = set()
+        """The topics of the last assignment. A topic that was created again has another id, and
+        must not be fetched before it is assigned."""
+        self._sooner_ms = FIRST_HEARTBEAT_MS
+
+    def _reconcile(self, now_ms: int) -> None:
+        assert self._assignment is not None
+        self.topic_ids = {topic.topic_id for topic in self._assignment.topic_partitions}
+        super()._reconcile(now_ms)
+
+    def _heartbeat(self, *, says_all: bool, says_owned: bool) -> ShareGroupHeartbeatRequest:
+        return ShareGroupHeartbeatRequest(
+            group_id=self.coordination.key,
+            member_id=self.member_id,
+            member_epoch=self.generation,
+            subscribed_topic_names=self.topics if says_all else None,
+        )
+
+    def _pause_ms(self) -> int:
+        if self.owned or self._sooner_ms >= self._heartbeat_ms:
+            return self._heartbeat_ms
+        self._sooner_ms *= 2
+        return self._sooner_ms // 2
+
+    def _refused(self, code: ErrorCode, message: str | None, now_ms: int) -> None:
+        super()._refused(code, REASONS.get(code, message), now_ms)

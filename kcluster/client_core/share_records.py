@@ -1,0 +1,163 @@
+"""The records that a member of a share group has acquired, and the results of acknowledgements.
+
+A response has whole batches, and ranges of offsets that the member has acquired in them. Only the
+records in these ranges are returned. As in Java's ShareCompletedFetch, an acquired offset without a
+record is acknowledged as a gap, and the offsets of a damaged batch are rejected.
+"""
+
+from __future__ import annotations
+
+import enum
+from bisect import bisect_left, bisect_right
+from collections import deque
+from collections.abc import Callable, Iterator
+from operator import attrgetter
+from typing import Final
+
+import msgspec
+
+from kcluster.client_core.fetched_batch import RECORD_OVERHEAD_BYTES
+from kcluster.client_core.places import Consumed
+from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
+from kcluster.model import TopicPartition
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+from kcluster.wire.messages.share_fetch import PartitionData
+from kcluster.wire.records import Record, batches, check_crc, read_sized_parts
+
+END: Final = 1 << 63
+"""Above every offset."""
+
+_OFFSET: Final = attrgetter("offset")
+
+
+class Acquired(Consumed, frozen=True, gc=False):
+    """A record that is locked for this member of a share group."""
+
+    delivery_count: int
+    """How often the group has delivered this record, including this time."""
+
+
+class Outcome(enum.Enum):
+    """What became of an acknowledgement."""
+
+    CONFIRMED = "confirmed"
+    REFUSED = "refused"
+    """It had no effect, for example because the lock had ended."""
+    UNKNOWN = "unknown"
+    """It may have been stored or not: there was no response, or the broker could not finish."""
+
+
+class Acknowledged(msgspec.Struct, frozen=True):
+    """The result of acknowledging consecutive offsets of a partition."""
+
+    tp: TopicPartition
+    first_offset: int
+    last_offset: int
+    """Inclusive."""
+    type: AcknowledgeType
+    outcome: Outcome
+    error: ApiError | None
+    """None if the acknowledgement is confirmed."""
+
+
+class AcquiredBatches:
+    """The records of one partition in one response. They are decoded when they are taken."""
+
+    def __init__(
+        self,
+        tp: TopicPartition,
+        data: PartitionData,
+        acknowledge: Callable[[int, int, AcknowledgeType], None],
+        on_damaged: Callable[[ApiError], None],
+    ) -> None:
+        """`acknowledge(first_offset, last_offset, type)` is called for acquired offsets that `take`
+        does not return."""
+        self.tp = tp
+        self.left = deque(
+            sorted((one.first_offset, one.last_offset, one.delivery_count)
+                   for one in data.acquired_records if one.first_offset <= one.last_offset)
+        )  # fmt: skip
+        """The offsets that were not taken yet: (first, last, delivery count)."""
+        self._acknowledge = acknowledge
+        self._on_damaged = on_damaged
+        self._parts = self._decode(memoryview(data.records or b""))
+        self._records: list[Record] = []
+
+    def take(self, limit: int, max_bytes: int) -> tuple[list[Acquired], int]:
+        """The next records, and the memory of those that were decoded for this. There are at most
+        `limit`, and decoding ends when it has reached `max_bytes`."""
+        taken: list[Acquired] = []
+        tp, decoded_bytes = self.tp, 0
+        while self.left and len(taken) < limit:
+            first, last, count = self.left[0]
+            records = self._records
+            start = bisect_left(records, first, key=_OFFSET)
+            if start == len(records):
+                if decoded_bytes >= max_bytes:
+                    break
+                self._records, size = next(self._parts, ([], 0))
+                decoded_bytes += size + len(self._records) * RECORD_OVERHEAD_BYTES
+            elif records[start].offset != first:
+                self.skip(max(first + 1, records[start].offset), AcknowledgeType.GAP)
+            else:
+                end = min(
+                    bisect_right(records, last, start + 1, key=_OFFSET), start + limit - len(taken)
+                )
+                if records[end - 1].offset != first + end - 1 - start:
+                    # Compaction has removed records. This round ends at the first missing one.
+                    end = next(
+                        at for at in range(start, end) if records[at].offset != first + at - start
+                    )
+                taken += [Acquired(tp, record, count) for record in records[start:end]]
+                self.skip(first + end - start, None)
+        if not self.left:
+            self.drop()
+        return taken, decoded_bytes
+
+    def skip(self, end_offset: int, kind: AcknowledgeType | None) -> None:
+        """Remove the offsets below `end_offset` from `left`, and acknowledge them with `kind`."""
+        left = self.left
+        while left and left[0][0] < end_offset:
+            first, last, count = left.popleft()
+            if last >= end_offset:
+                left.appendleft((end_offset, last, count))
+            if kind is not None:
+                self._acknowledge(first, min(last, end_offset - 1), kind)
+
+    def drop(self) -> None:
+        """Free the memory of the response, and return no more records."""
+        self.left.clear()
+        self._parts, self._records = iter(()), []
+
+    def _decode(self, buffer: memoryview) -> Iterator[tuple[list[Record], int]]:
+        """Yields decoded records with their size. Afterwards, `left` is empty."""
+        found, rest = [], AcknowledgeType.GAP
+        try:
+            for each in batches(buffer):
+                found.append(each)
+        except RemoteProtocolError as error:
+            rest = AcknowledgeType.RELEASE
+            self._damaged(f"the rest of a response is damaged, and was released: {error}")
+        for number, (position, header) in enumerate(found, 1):
+            # The last offset in the header of a damaged batch may be wrong.
+            is_last = number == len(found)
+            end_offset = END if is_last else found[number][1].base_offset
+            if is_last and rest is AcknowledgeType.RELEASE:
+                end_offset = header.last_offset + 1
+            if not self.left or end_offset <= self.left[0][0]:
+                continue
+            try:
+                if not check_crc(buffer, position, header.size):
+                    raise RemoteProtocolError("its CRC is wrong")
+                if header.record_count and not header.is_control:
+                    yield from read_sized_parts(bytes(buffer[position : position + header.size]))
+            except RemoteProtocolError as error:
+                self.skip(header.base_offset, AcknowledgeType.GAP)
+                self.skip(end_offset, AcknowledgeType.REJECT)
+                self._damaged(
+                    f"the batch at offset {header.base_offset} is damaged and was rejected: {error}"
+                )
+        self.skip(END, rest)
+
+    def _damaged(self, why: str) -> None:
+        self._on_damaged(ApiError(ErrorCode.CORRUPT_MESSAGE, f"{self.tp}: {why}"))

@@ -1,0 +1,230 @@
+"""The session of a share group's member with one broker, and the acknowledgements that wait for it.
+
+    ShareFetch, epoch 0 --> ShareFetch or ShareAcknowledge, epoch 1, 2, ... --> epoch -1
+
+The requests of a session are numbered, so only one is in flight. The session is over when a request
+has no response, or is refused as a whole. Its locks then end, so its acknowledgements are never
+repeated, and the consumer opens a new session.
+
+Sources: KIP-932, KIP-1206, KIP-1222.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, NamedTuple
+
+from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.share_records import Acknowledged, Outcome
+from kcluster.errors import DENIALS, ApiError, ErrorCode
+from kcluster.model import TopicId, TopicPartition
+from kcluster.wire.messages import share_acknowledge as sa
+from kcluster.wire.messages import share_fetch as sf
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+
+VERSION: Final = 2
+CLOSES: Final = -1
+EPOCH_MAX: Final = 0x7FFFFFFF
+"""The epoch after this one is 1."""
+
+SESSION_ERRORS: Final = frozenset(
+    {
+        ErrorCode.SHARE_SESSION_NOT_FOUND,
+        ErrorCode.INVALID_SHARE_SESSION_EPOCH,
+        ErrorCode.SHARE_SESSION_LIMIT_REACHED,
+    }
+)
+
+WITHOUT_EFFECT: Final = (
+    SESSION_ERRORS
+    | DENIALS
+    | {ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST, ErrorCode.UNSUPPORTED_VERSION}
+)
+"""A broker answers with these errors before it changes anything. With any other, such as
+NOT_LEADER_OR_FOLLOWER, it may have stored the acknowledgement before it failed."""
+
+
+class SharePartition(NamedTuple):
+    """A partition of one topic id. A topic that is created again has other ones."""
+
+    topic_id: TopicId
+    tp: TopicPartition
+
+
+Ranges = dict[SharePartition, list[tuple[int, int, AcknowledgeType]]]
+"""Acknowledgements: (first offset, last offset, type)."""
+
+Answers = Mapping[SharePartition, Any]
+"""The `PartitionData` of a response."""
+
+
+class ShareSession:
+    def __init__(
+        self,
+        exchange: Exchange,
+        broker_id: int,
+        group: str,
+        member_id: str,
+        on_result: Callable[[Acknowledged], None],
+    ) -> None:
+        self.broker_id = broker_id
+        self.epoch = 0
+        """The epoch of the next request."""
+        self.is_over = False
+        self.is_asking = False
+        self.waiting: Ranges = {}
+        """The acknowledgements that were not sent yet."""
+        self.sent: Ranges = {}
+        """The acknowledgements in the request that is in flight."""
+        self._partitions: set[SharePartition] = set()
+        """The partitions that the broker fetches for this session."""
+        self._exchange = exchange
+        self._group = group
+        self._member_id = member_id
+        self._on_result = on_result
+
+    def add(self, partition: SharePartition, first: int, last: int, kind: AcknowledgeType) -> None:
+        """Acknowledge these offsets with the next request."""
+        ranges = self.waiting.setdefault(partition, [])
+        if ranges and ranges[-1][1] + 1 == first and ranges[-1][2] is kind:
+            first = ranges.pop()[0]
+        ranges.append((first, last, kind))
+        if self.is_over:
+            self.end()
+
+    def end(self) -> None:
+        """Send no more requests. The acknowledgements that wait are reported as refused."""
+        self.is_over = True
+        waiting, self.waiting = self.waiting, {}
+        why = f"the session with broker {self.broker_id} has ended, and with it the lock"
+        for partition, ranges in waiting.items():
+            self._report(partition, ranges, ErrorCode.SHARE_SESSION_NOT_FOUND, why)
+
+    def fetch(
+        self,
+        request: sf.ShareFetchRequest,
+        partitions: list[SharePartition],
+        done: Callable[[Any, Answers, int], None],
+        now_ms: int,
+    ) -> None:
+        """Send this request for these partitions, which must include those in `waiting`. The
+        request names only the changes since the last one, and the acknowledgements."""
+        self.sent, self.waiting = self.waiting, {}
+        named = [one for one in partitions if one in self.sent or one not in self._partitions]
+        request.topics = [
+            sf.FetchTopic(topic_id, [sf.FetchPartition(one.tp.partition, 0, self._batches(one))
+                                     for one in of_topic])
+            for topic_id, of_topic in _by_id(named).items()
+        ]  # fmt: skip
+        request.forgotten_topics_data = [
+            sf.ForgottenTopic(topic_id, [one.tp.partition for one in of_topic])
+            for topic_id, of_topic in _by_id(self._partitions.difference(partitions)).items()
+        ]
+        self._partitions = set(partitions)
+        self._ask(request, partitions, done, now_ms, request.max_wait_ms)
+
+    def acknowledge(
+        self,
+        done: Callable[[Any, Answers, int], None],
+        now_ms: int,
+        *,
+        renews: bool = False,
+        closes: bool = False,
+    ) -> None:
+        """Send the acknowledgements in `waiting`. `renews`: they are renewals."""
+        self.sent, self.waiting = self.waiting, {}
+        if closes:
+            self.epoch = CLOSES
+        topics = [
+            sa.AcknowledgeTopic(topic_id, [sa.AcknowledgePartition(one.tp.partition,
+                                           self._batches(one)) for one in of_topic])
+            for topic_id, of_topic in _by_id(self.sent).items()
+        ]  # fmt: skip
+        request = sa.ShareAcknowledgeRequest(is_renew_ack=renews, topics=topics)
+        self._ask(request, list(self.sent), done, now_ms)
+
+    def _batches(self, partition: SharePartition) -> list[sa.AcknowledgementBatch]:
+        """The acknowledgements of a partition in `sent`, in ascending order."""
+        found: list[sa.AcknowledgementBatch] = []
+        for first, last, kind in sorted(self.sent.get(partition, ())):
+            if found and (found[-1].last_offset + 1, *found[-1].acknowledge_types) == (first, kind):
+                found[-1].last_offset = last
+            else:
+                found.append(sa.AcknowledgementBatch(first, last, [kind.value]))
+        return found
+
+    def _ask(
+        self,
+        request: sf.ShareFetchRequest | sa.ShareAcknowledgeRequest,
+        partitions: list[SharePartition],
+        done: Callable[[Any, Answers, int], None],
+        now_ms: int,
+        wait_ms: int = 0,
+    ) -> None:
+        assert not (self.is_asking or self.is_over)
+        self.is_asking = True
+        request.group_id, request.member_id = self._group, self._member_id
+        request.share_session_epoch = self.epoch
+
+        def answered(response: Any, now_ms: int) -> None:
+            self.is_asking = False
+            asked = {(one.topic_id, one.tp.partition): one for one in partitions}
+            answers = {
+                asked[key]: data
+                for topic in (response.responses if response is not None else ())
+                for data in topic.partitions
+                if (key := (topic.topic_id, data.partition_index)) in asked
+            }
+            self._settle(response, answers)
+            if response is None:
+                self._exchange.avoid(self.broker_id)
+            if response is None or response.error_code or self.epoch == CLOSES:
+                self.end()
+            self.epoch = self.epoch % EPOCH_MAX + 1
+            done(response, answers, now_ms)
+
+        self._exchange.ask_leader(
+            self.broker_id, [one.tp for one in partitions], request, VERSION, answered,
+            now_ms=now_ms, timeout_ms=wait_ms + self._exchange.patience.request_ms, wait_ms=wait_ms,
+        )  # fmt: skip
+
+    def give_up(self) -> None:
+        """Stop waiting for the broker, and report the acknowledgements that have no result."""
+        self._settle(None, {})
+        self.end()
+
+    def _settle(self, response: Any, answers: Answers) -> None:
+        """Report the results of the acknowledgements in `sent`."""
+        sent, self.sent = self.sent, {}
+        for partition, ranges in sent.items():
+            data = answers.get(partition)
+            if response is not None and response.error_code:
+                code, why = response.error_code, response.error_message
+            elif data is None:
+                code, why = ErrorCode.NETWORK_EXCEPTION, f"broker {self.broker_id} has not answered"
+            elif isinstance(data, sf.PartitionData):
+                code, why = data.acknowledge_error_code, data.acknowledge_error_message
+            else:
+                code, why = data.error_code, data.error_message
+            self._report(partition, ranges, ErrorCode(code), why)
+
+    def _report(
+        self,
+        partition: SharePartition,
+        ranges: list[tuple[int, int, AcknowledgeType]],
+        code: ErrorCode,
+        why: str | None,
+    ) -> None:
+        outcome, error = Outcome.CONFIRMED, None
+        if code:
+            outcome = Outcome.REFUSED if code in WITHOUT_EFFECT else Outcome.UNKNOWN
+            error = ApiError(code, f"{partition.tp}: {why or code.name}")
+        for first, last, kind in ranges:
+            self._on_result(Acknowledged(partition.tp, first, last, kind, outcome, error))
+
+
+def _by_id(partitions: Iterable[SharePartition]) -> dict[TopicId, list[SharePartition]]:
+    found: dict[TopicId, list[SharePartition]] = {}
+    for one in sorted(partitions):
+        found.setdefault(one.topic_id, []).append(one)
+    return found
