@@ -20,5 +20,6 @@ grep        the progress of consume --grep
 The remaining files help several commands: `records` and `schema_records` for produce and consume,
 `kafka` for requests to a broker, `suggest` and `elsewhere` for corrections of wrong command lines,
 `ahead` for a fast start of `up`, `scenario` and `scenario_steps` for chaos run, `verdict` for
-commands with a load, `copy_report` for what `copy` prints.
+commands with a load, `copy_report` for what `copy` prints, `configs` for the settings of topics and
+groups, `share_group` for the records in flight of share groups.
 """

@@ -58,6 +58,10 @@ SCRIPTS: Final[dict[str, dict[str, str]]] = {
         "--list": "group ls", "--describe": "group describe", "--delete": "group delete",
         "--reset-offsets": "group reset", "--members": "group members", "": "group ls",
     },
+    "kafka-share-groups": {
+        "--list": "group ls", "--describe": "group describe", "--delete": "group delete",
+        "--reset-offsets": "group reset", "--members": "group members", "": "group ls",
+    },
     "kafka-acls": {"--list": "acl ls", "--add": "acl add", "--remove": "acl rm", "": "acl ls"},
 }  # fmt: skip
 """For each script of Kafka: its option that selects an action, and the kcluster command for it. ""

@@ -1,33 +1,45 @@
-"""`kcluster group ...`: show, reset and delete consumer groups."""
+"""`kcluster group ...`: show, configure, reset and delete consumer groups and share groups."""
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import Annotated
 
+import msgspec
 import typer
 
-from kcluster.cli import output, records
-from kcluster.cli.kafka import groups_of, note_deleted, ranges, where
-from kcluster.cli.options import DEFAULT_CLUSTER, Bootstrap, ClusterName, Format, OutputFormat
+from kcluster.cli import login, output, records
+from kcluster.cli.configs import print_configs
+from kcluster.cli.kafka import admin_of, groups_of, note_deleted, ranges, refusing, where
+from kcluster.cli.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    settings,
+)
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.admin import Admin
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
-from kcluster.client_core.results import Group
+from kcluster.client_core.results import SHARE, Group
 from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
 
 app = typer.Typer(
-    name="group", help="List, describe, reset and delete consumer groups.", no_args_is_help=True
+    name="group",
+    help="Show and change consumer groups and share groups.",
+    no_args_is_help=True,
 )
 
 
 SCHEMA = 1
 """Version of the JSON output. It rises when a field changes its meaning."""
 
-Names = Annotated[list[str], argument("GROUP...", "Names of consumer groups.")]
-Name = Annotated[str, argument("GROUP", "Name of the consumer group.")]
+Names = Annotated[list[str], argument("GROUP...", "Names of groups.")]
+Name = Annotated[str, argument("GROUP", "Name of the group.")]
 
 
 def _no_group(name: str, at: str) -> UsageError:
@@ -56,7 +68,7 @@ def ls(
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """List consumer groups and their states.
+    """List consumer groups and share groups.
 
     \b
     kcluster group ls
@@ -101,20 +113,39 @@ def describe(
 ) -> None:
     """Show committed offsets, lag and members of groups.
 
+    A share group has start offsets in place of committed ones. In a cluster of this machine, its
+    records in flight are shown too: how often each was delivered, and who holds its lock.
+
     \b
     kcluster group describe billing
     """
     with groups_of(cluster, bootstrap) as admin:
         found = _described(admin, names, where(cluster, bootstrap))
+    in_flight = {}
+    if shared := [group.group for group in found if group.type == SHARE]:
+        from kcluster.cli import share_group
+
+        if login.is_local(bootstrap):
+            in_flight = {
+                name: share_group.in_flight(cluster, name).get(name, {}) for name in shared
+            }
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "groups": found})
+        groups = [msgspec.structs.asdict(group) for group in found]
+        for fields in groups:
+            if fields["type"] == SHARE:
+                states = in_flight.get(fields["group"])
+                fields["in_flight"] = None if states is None else list(states.values())
+        output.json({"schema": SCHEMA, "groups": groups})
         return
     columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
     for place, group in enumerate(found):
         if place:
             output.data("")
         output.data(_headline(group))
-        if group.partitions:
+        if group.partitions and group.type == SHARE:
+            is_wide = output_format is Format.WIDE
+            share_group.print_partitions(group, in_flight.get(group.group), is_wide=is_wide)
+        elif group.partitions:
             rows = [
                 [p.topic, p.partition, p.committed, p.log_end, p.lag, p.member, p.host or None,
                  p.client_id] for p in group.partitions
@@ -138,8 +169,9 @@ def _headline(group: Group) -> str:
         if group.assignment_epoch != group.epoch:
             protocol += f", assigned {group.assignment_epoch}"
     lag = f"  lag {sum(lags):,}" if lags else ""
+    kind = "  share group" if group.type == SHARE else ""
     return (
-        f"{group.group}  {group.state}{protocol}  members {len(group.members)}"
+        f"{group.group}{kind}  {group.state}{protocol}  members {len(group.members)}"
         f"  coordinator {group.coordinator}{lag}"
     )
 
@@ -184,7 +216,7 @@ def members(
         [each.member, each.instance_id, each.client_id, each.host or None,
          len(each.partitions), ranges(each.partitions) or None] for each in group.members
     ]  # fmt: skip
-    if group.epoch is None:
+    if group.epoch is None or group.type == SHARE:
         output.table(columns, rows, numbers=["PARTITIONS"])
         return
     more = [
@@ -199,6 +231,37 @@ def members(
 
 
 @app.command()
+def config(
+    name: Name,
+    pairs: list[str] | None = option("-X KEY=VALUE", "Set a group setting; can be repeated."),
+    removed: list[str] | None = option(
+        "-d, --delete KEY", "Set a setting back to its default; can be repeated."
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Show the settings of a group, or change them.
+
+    The group does not have to exist yet.
+
+    \b
+    kcluster group config jobs -X share.auto.offset.reset=earliest
+    kcluster group config jobs -o wide
+    """
+    changes = settings(pairs)
+    hint = f"kcluster group config {shlex.quote(name)} -o wide{where(cluster, bootstrap)}"
+    with admin_of(cluster, bootstrap) as admin:
+        if changes or removed:
+            with refusing(f"the settings of group {name} were not changed", hint):
+                admin.alter_configs(name, changes, removed or [], "group")
+            output.tick(f"group {name} changed")
+        with refusing(f"cannot read the settings of group {name}", ""):
+            configs = admin.configs(name, "group")
+    print_configs("group", name, configs, output_format)
+
+
+@app.command()
 def reset(
     name: Name,
     topic: list[str] | None = option(
@@ -210,6 +273,7 @@ def reset(
         "--to POSITION", "New position: earliest, latest, an offset, @2026-01-31T12:00, or @-5m."
     ),
     shift: int | None = option("--shift N", "Move offsets forward by N records, or back: -100."),
+    share: bool = flag("--share", "If the group does not exist, create it as a share group."),
     dry_run: bool = flag("--dry-run", "Only show the new offsets, and change nothing."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -217,11 +281,13 @@ def reset(
 ) -> None:
     """Change the committed offsets of a group.
 
-    The group must not have members.
+    The group must not have members. A share group gets new start offsets, and forgets which later
+    records it has accepted. With --topic, a group that does not exist is created.
 
     \b
     kcluster group reset billing --to start --dry-run
     kcluster group reset billing --topic orders --shift -100
+    kcluster group reset jobs --share --topic orders --to earliest
     """
     if (to is None) == (shift is None):
         raise UsageError(
@@ -236,6 +302,13 @@ def reset(
         if group is None and not topic:
             raise _no_group(name, where(cluster, bootstrap))
         if group is not None:
+            if share and group.type != SHARE:
+                raise UsageError(
+                    f"group {name} is not a share group",
+                    f"its type is {group.type}; leave out --share, or choose another name",
+                    f"kcluster group ls{where(cluster, bootstrap)}", 2,
+                )  # fmt: skip
+            share = group.type == SHARE
             refuse_active(group, f"kcluster group members {name}{where(cluster, bootstrap)}")
         committed = (
             {TopicPartition(p.topic, p.partition): p.committed for p in group.partitions}
@@ -245,7 +318,7 @@ def reset(
         wanted = _wanted(admin, topic, where(cluster, bootstrap)) if topic else sorted(committed)
         plan = new_offsets(admin, wanted, committed, target)
         if plan and not dry_run:
-            admin.commit(name, plan)
+            admin.commit(name, plan, share=share)
     rows = [
         {"topic": tp.topic, "partition": tp.partition, "before": committed.get(tp),
          "after": plan.get(tp)} for tp in wanted
@@ -297,7 +370,7 @@ def delete(
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """Delete consumer groups and their committed offsets.
+    """Delete groups and their offsets.
 
     The groups must not have members. If one of them cannot be deleted, the others still are.
 

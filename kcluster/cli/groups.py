@@ -6,7 +6,7 @@ import typer
 
 from kcluster.cli import group
 
-HELP = """List consumer groups and their states.
+HELP = """List consumer groups and share groups.
 
 \b
 kcluster groups

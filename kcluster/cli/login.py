@@ -91,7 +91,7 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     return _target(cluster, bootstrap, _values(cluster))
 
 
-def _is_local(bootstrap: str | None) -> bool:
+def is_local(bootstrap: str | None) -> bool:
     """Whether the command is for a cluster of this machine."""
     return bootstrap is None and ("client_config" not in _given or command_hints.is_local())
 
@@ -104,7 +104,7 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
         return client
     from kcluster.supervisor_client.find import running_cluster
 
-    if _is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
+    if is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
         from kcluster.cli.registry_login import of_cluster
 
         return of_cluster(cluster, url, target(cluster, None).security, given)
@@ -119,7 +119,7 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
     client = registry(cluster, bootstrap, url)
     if client is not None:
         return client
-    if _is_local(bootstrap):
+    if is_local(bootstrap):
         why = "it was started without --schema-registry; for another registry, use --registry URL"
         hint = "kcluster down && kcluster up --schema-registry"
         raise UsageError(f"cluster {cluster} has no schema registry", why, hint)

@@ -234,6 +234,8 @@ def _script(typed: Words, tail: Words) -> Meant | None:
         return None
     action = next((word for word in [*typed[1:], *tail] if word in actions), "")
     target = actions[action].split()
+    if target == ["group", "reset"] and "share" in name:
+        tail = [*tail, "--share"]
     if target == ["group", "reset"] and "--execute" not in tail:
         tail = [*tail, "--dry-run"]  # Kafka's script changes nothing without --execute
     return _with_arguments(target, [word for word in tail if word not in actions])

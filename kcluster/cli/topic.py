@@ -8,6 +8,7 @@ from typing import Annotated, Any, NamedTuple
 import typer
 
 from kcluster.cli import cleanup, offsets, output
+from kcluster.cli.configs import print_configs
 from kcluster.cli.kafka import admin_of, any_of, refuse, refusing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -28,9 +29,6 @@ app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up an
                   no_args_is_help=True)  # fmt: skip
 app.add_typer(offsets.app)
 app.add_typer(cleanup.app)
-
-SOURCES = {"start": "start (-X)"}
-"""Texts for sources of a setting's value that are not clear by themselves."""
 
 Name = Annotated[str, argument("NAME", "Name of the topic.")]
 Configs = Annotated[
@@ -241,26 +239,7 @@ def config(
             _alter_configs(admin, name, changes, removed or [], at)
             output.tick(f"topic {name} changed")
         configs = _configs(admin, name, at)
-    rows = [
-        {
-            "name": each.name,
-            "value": each.value,
-            "source": SOURCES.get(each.source, each.source),
-            "documentation": each.documentation,
-        }
-        for each in configs
-    ]
-    if output_format is Format.JSON:
-        output.json({"schema": 1, "topic": name, "configs": rows})
-        return
-    # Settings of the topic itself come first, because users mostly look for them.
-    rows.sort(key=lambda row: row["source"] != "topic")
-    shown = ["name", "value", "source"]
-    columns = ["CONFIG", "VALUE", "FROM"]
-    if output_format is Format.WIDE:
-        shown.append("documentation")
-        columns.append("DESCRIPTION")
-    output.table(columns, [[row[key] for key in shown] for row in rows])
+    print_configs("topic", name, configs, output_format)
 
 
 @app.command()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import shlex
 import time
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,13 +15,14 @@ from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, parse_partition
 from kcluster.cli.parameters import argument, option
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
-from kcluster.model import NO_LEADER, TopicPartition, printable
+from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition, printable
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import isr_text
 
 if TYPE_CHECKING:
     from kcluster.observe.causes import Change, History
     from kcluster.observe.rebalances import GroupHistory
+    from kcluster.observe.returns import ReturnedRecords
 
 app = typer.Typer()
 
@@ -39,7 +41,7 @@ class WhyFormat(enum.StrEnum):
 @app.command()
 def why(
     partition: str = argument(
-        "TOPIC-PARTITION|group:NAME", "A partition such as orders-0, or a consumer group."
+        "TOPIC-PARTITION|group:NAME", "A partition such as orders-0, or a group."
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     since: str | None = option("--since TIME", "Only changes of the last TIME, such as 10m or 2h."),
@@ -53,6 +55,9 @@ def why(
     For a group, it prints who joined, left or was too late, which partitions moved, and for how
     long nobody read them.
 
+    For both, it prints the records that members of a share group did not accept, those with the
+    most deliveries first: who had them, and why they came back.
+
     The changes come from the stored events, so the cluster does not have to run.
 
     \b
@@ -60,6 +65,7 @@ def why(
     kcluster why group:billing
     """
     from kcluster.observe.causes import empty_history, explain
+    from kcluster.observe.returns import returned_records
     from kcluster.processes.journal import read_events
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
@@ -88,13 +94,50 @@ def why(
                 EXIT_UNKNOWN,
             )
         history = empty_history(events, tp, clock)
-    _print(history, since_ms, output_format)
+    returned = returned_records(each for each in events if (each.topic, each.partition) == tp)
+    _print(history, _since(returned, since_ms), since_ms, output_format)
     last = history.changes[-1] if history.changes else None
     is_led = last is None or (
         last.kind != "deleted" and (last.leader != NO_LEADER or last.leader_epoch < 0)
     )
     if output_format is WhyFormat.TABLE and is_led and holder(directory) is not None:
         _explain_open_transaction(tp, cluster)
+        if _is_on_disk(directory, f"{SHARE_STATE_TOPIC}-*"):
+            _explain_in_flight(cluster, None, tp)
+
+
+def _since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
+    return [each for each in returned if each.last.at_ms >= since_ms]
+
+
+def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
+    from kcluster.observe.returns import returned_lines
+
+    if returned:
+        output.data("\nrecords that were not accepted, those with the most deliveries first:")
+        _print_lines(returned_lines(returned))
+
+
+def _print_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
+    for at_ms, kind, text in lines:
+        at = " " * len(clock(0)) if at_ms is None else clock(at_ms)
+        output.line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
+
+
+def _explain_in_flight(cluster: str, group: str | None, tp: TopicPartition | None) -> None:
+    """Say which records hold up this share group, or those of this partition, at present."""
+    from kcluster.cli.share_group import in_flight
+    from kcluster.observe.shares import full_text, repeated_text
+
+    try:
+        found = in_flight(cluster, group)
+    except KclusterError as error:
+        output.note(f"the records in flight are unknown: {error}")
+        return
+    for name, by_partition in sorted(found.items()):
+        states = [state for each, state in by_partition.items() if tp in (None, each)]
+        for text in filter(None, (repeated_text(states), full_text(states))):
+            output.line(printable(f"now in group {name}: {text}"))
 
 
 def _explain_open_transaction(tp: TopicPartition, cluster: str) -> None:
@@ -111,16 +154,18 @@ def _explain_open_transaction(tp: TopicPartition, cluster: str) -> None:
         output.note(f"its open transactions are unknown: {error}")
 
 
-def _is_on_disk(directory: Path, tp: TopicPartition) -> bool:
+def _is_on_disk(directory: Path, tp: TopicPartition | str) -> bool:
     """Whether a broker has files of the partition. Its events may have been deleted already."""
     return any(directory.glob(f"broker-*/{tp}"))
 
 
-def _print(history: History, since_ms: int, output_format: WhyFormat) -> None:
+def _print(
+    history: History, returned: list[ReturnedRecords], since_ms: int, output_format: WhyFormat
+) -> None:
     changes = [change for change in history.changes if change.at_ms >= since_ms]
     if output_format is WhyFormat.JSON:
         fields = {name: getattr(history, name) for name in history.__struct_fields__}
-        output.json({"schema": 1, **fields, "changes": changes})
+        output.json({"schema": 1, **fields, "changes": changes, "returned": returned})
         return
     tp = TopicPartition(history.topic, history.partition)
     if history.changes:
@@ -137,6 +182,7 @@ def _print(history: History, since_ms: int, output_format: WhyFormat) -> None:
         output.data(f"{clock(change.at_ms)}  {change}")
     if not changes:
         output.note("no changes in that time" if since_ms else "no changes are stored")
+    _print_returned(returned)
 
 
 def _state(change: Change) -> str:
@@ -168,7 +214,7 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
         )
     directory, _ = recorded_cluster(cluster)
     history = explain_group(list(read_events(directory / "logs")), group, clock)
-    if not history.entries:
+    if not history.entries and not history.returned:
         # A group may have only offsets, or its events may have been deleted.
         live = _live_groups(cluster) if holder(directory) is not None else None
         known = stored_groups(directory / "logs").union(live or ())
@@ -182,6 +228,9 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
                 EXIT_UNKNOWN,
             )
     _print_group(history, since_ms, output_format)
+    is_shared = history.returned or any(each.kind == "epoch" for each in history.entries)
+    if is_shared and output_format is WhyFormat.TABLE and holder(directory) is not None:
+        _explain_in_flight(cluster, group, None)
 
 
 def _refuse_group(name: str, cluster: str) -> None:
@@ -218,16 +267,15 @@ def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat)
         for entry in history.entries
         if (entry.ended_ms or entry.at_ms) >= since_ms or (entry in last and entry.is_unfinished)
     ]
+    returned = _since(history.returned, since_ms)
     if output_format is WhyFormat.JSON:
         fields = {name: getattr(history, name) for name in history.__struct_fields__}
-        output.json({"schema": 1, **fields, "entries": entries})
+        output.json({"schema": 1, **fields, "entries": entries, "returned": returned})
         return
     if not history.is_whole:
         begins = clock(history.journal_begins_ms)
         output.data(f"the stored events of groups begin at {begins}; earlier changes are not known")
-    for entry in entries:
-        for at_ms, kind, text in lines_of(entry):
-            at = " " * len(clock(entry.at_ms)) if at_ms is None else clock(at_ms)
-            output.line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
+    _print_lines(line for entry in entries for line in lines_of(entry))
     if not entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
+    _print_returned(returned)

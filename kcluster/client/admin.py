@@ -1,5 +1,4 @@
-"""Admin: reads and changes topics, configs, offsets, consumer groups and transactions of any Kafka
-cluster.
+"""Admin: reads and changes topics, configs, offsets, groups and transactions of any Kafka cluster.
 
     with Admin("localhost:19092") as admin:
         admin.create_topic("orders", partitions=6)
@@ -104,7 +103,7 @@ class AdminCalls(Runner):
 
 
 class Admin(AdminCalls, BlockingRunner):
-    """Reads and changes topics, configs, offsets, consumer groups and transactions. Any number of
+    """Reads and changes topics, configs, offsets, groups and transactions. Any number of
     threads can share it."""
 
     _needs_background = False

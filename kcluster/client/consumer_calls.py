@@ -337,7 +337,9 @@ class ConsumerCalls(Runner):
             wanted = dict(self.positions() if offsets is None else offsets)
             yield from self._ask(
                 group_operations.commit(
-                    group_id, {tp: offset for tp, offset in wanted.items() if offset >= 0}
+                    group_id,
+                    {tp: offset for tp, offset in wanted.items() if offset >= 0},
+                    share=False,
                 )
             )
             return

@@ -1,4 +1,4 @@
-"""Resets the committed offsets of a consumer group, for `kcluster group reset` and for the screen.
+"""Resets the offsets of a consumer group or share group, for `kcluster group reset` and the screen.
 
 As in Kafka, a group with members cannot be reset: they would commit their own offsets again.
 """

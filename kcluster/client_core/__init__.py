@@ -26,7 +26,8 @@ time, sends their requests and gives them the responses.
                     `share_session` its requests to one leader, and `share_records` finds the
                     acquired records in a response
     admin           runs the operations of `operations`, `group_operations` and
-                    `transaction_operations`; see also `results`
+                    `transaction_operations`; see also `results`. `share_operations` has the
+                    requests that only share groups need
 
 `kcluster.client` runs them over real connections, `kcluster.sim` in simulated clusters.
 """

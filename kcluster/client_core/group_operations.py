@@ -1,4 +1,4 @@
-"""The operations of Admin on consumer groups. Each is a generator.
+"""The operations of Admin on consumer groups and share groups. Each is a generator.
 
 Requests go to the group coordinator. While it moves to another broker or loads its state, they are
 repeated until the operation times out.
@@ -7,7 +7,7 @@ repeated until the operation times out.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -37,9 +37,11 @@ from kcluster.client_core.operations import (
     offsets,
     refuse,
 )
+from kcluster.client_core.results import SHARE
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, decode_assignment
+from kcluster.wire.message import Message
 from kcluster.wire.messages import consumer_group_describe as cd
 from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import describe_groups as de
@@ -48,10 +50,17 @@ from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_delete as od
 from kcluster.wire.messages import offset_fetch as of
 
+if TYPE_CHECKING:
+    from kcluster.client_core.share_operations import Starts
+    from kcluster.wire.messages import share_group_describe as sd
+
 DEAD: Final = "Dead"
 
 MOVED: Final = NOT_YET | {ErrorCode.GROUP_ID_NOT_FOUND}
 """Errors after which the groups are listed again, because a listed group has moved or is gone."""
+
+OTHER_TYPE: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.ILLEGAL_GENERATION)
+"""The errors of OffsetCommit for a share group: from version 9 on, and before it."""
 
 MEMBER_TYPES: Final = {0: CLASSIC, 1: CONSUMER}
 """Member types in ConsumerGroupDescribe, from version 1 on."""
@@ -66,7 +75,7 @@ def coordinator(group: str) -> Operation[int]:
 
 
 def groups() -> Operation[list[r.GroupListing]]:
-    """List all consumer groups, sorted by name.
+    """List all groups with their types, sorted by name.
 
     The list is always complete. Raises ApiError when some groups have no coordinator until the
     operation times out."""
@@ -86,17 +95,29 @@ def describe_group(group: str) -> Operation[r.Group]:
     """The state and members of a group. A group that does not exist has the state Dead, as in
     Kafka."""
     while True:
-        response, broker = yield from at_coordinator(
-            GROUPS, group, ls.ListGroupsRequest(), lambda each: each.error_code, is_read_only=True
-        )
-        refuse(response.error_code)
-        listed = [each for each in _listed(broker, response) if each.group == group]
-        if not listed:
+        listed, broker = yield from _listing(group, [])
+        if listed is None:
             return r.Group(group, DEAD, "", "", broker, [])
-        found = yield from _described(listed[0])
+        found = yield from _described(listed)
         if found is not None:
             return found
         yield Pause()
+
+
+def _listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
+    """The group as its coordinator lists it, and the id of the coordinator. `types` lets the broker
+    leave out groups of other types."""
+    request = ls.ListGroupsRequest(types_filter=types)
+    response, broker = yield from at_coordinator(
+        GROUPS, group, request, lambda each: each.error_code, is_read_only=True
+    )
+    refuse(response.error_code)
+    return next((each for each in _listed(broker, response) if each.group == group), None), broker
+
+
+def _is_share_group(group: str) -> Operation[bool]:
+    listed, _ = yield from _listing(group, [SHARE])
+    return listed is not None and listed.type == SHARE
 
 
 def describe_groups(
@@ -104,7 +125,8 @@ def describe_groups(
 ) -> Operation[list[r.Group]]:
     """Describe all groups, sorted by name, or those of `names` that exist, in that order.
 
-    `with_offsets` adds the committed offsets, and the start and end of the logs."""
+    `with_offsets` adds the committed offsets, or the start offsets of a share group, with the lag
+    and the start and end of the logs."""
     wanted = None if names is None else list(names)
     while True:
         listed = {each.group: each for each in (yield from groups())}
@@ -124,12 +146,7 @@ def describe_groups(
 
 def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
     """The state and members of a listed group; None if it has moved, changed or gone since."""
-    is_consumer = listed.type == CONSUMER
-    request = (
-        cd.ConsumerGroupDescribeRequest(group_ids=[listed.group])
-        if is_consumer
-        else de.DescribeGroupsRequest(groups=[listed.group])
-    )
+    request = _describe_request(listed.type, [listed.group])
     response = yield Ask(listed.coordinator, request, timeout_ms=FIRST_TIMEOUT_MS)
     if response is None:
         return None
@@ -137,30 +154,39 @@ def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
     if group.error_code in MOVED or group.group_state == DEAD:
         return None
     refuse(group.error_code, group.error_message)
-    return _consumer_group(listed, group) if is_consumer else _classic_group(listed, group)
+    return _group(listed, group)
+
+
+def _describe_request(type: str, names: list[str]) -> Message:
+    if type == SHARE:
+        from kcluster.wire.messages import share_group_describe as sd  # noqa: PLC0415 - rare
+
+        return sd.ShareGroupDescribeRequest(group_ids=names)
+    if type == CONSUMER:
+        return cd.ConsumerGroupDescribeRequest(group_ids=names)
+    return de.DescribeGroupsRequest(groups=names)
+
+
+def _group(listed: r.GroupListing, group: Any) -> r.Group:
+    """`group` is a part of the response to `_describe_request`."""
+    if listed.type == SHARE:
+        return _share_group(listed, group)
+    return (_consumer_group if listed.type == CONSUMER else _classic_group)(listed, group)
 
 
 def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
     """The states and members of listed groups, with one request for many groups of a coordinator
     and protocol. Groups that have moved, changed or gone since are left out."""
     by_name = {each.group: each for each in listed}
-    names: dict[tuple[int, bool], list[str]] = {}
+    names: dict[tuple[int, str], list[str]] = {}
     for each in by_name.values():
-        names.setdefault((each.coordinator, each.type == CONSUMER), []).append(each.group)
+        names.setdefault((each.coordinator, each.type), []).append(each.group)
     responses = yield [
-        Ask(
-            coordinator,
-            cd.ConsumerGroupDescribeRequest(group_ids=some)
-            if is_consumer
-            else de.DescribeGroupsRequest(groups=some),
-            timeout_ms=FIRST_TIMEOUT_MS,
-        )
-        for (coordinator, is_consumer), some in in_parts(names)
+        Ask(coordinator, _describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
+        for (coordinator, type), some in in_parts(names)
     ]
     return [
-        _consumer_group(by_name[each.group_id], each)
-        if isinstance(response, cd.ConsumerGroupDescribeResponse)
-        else _classic_group(by_name[each.group_id], each)
+        _group(by_name[each.group_id], each)
         for response in responses
         if response is not None
         for each in response.groups
@@ -172,9 +198,10 @@ def committed_by_listed(
     listed: Iterable[r.GroupListing],
 ) -> Operation[dict[str, dict[TopicPartition, int]]]:
     """The committed offsets of listed groups by the group's name, with one request for many groups
-    of a coordinator (KIP-709). Groups that have moved or gone since are left out."""
+    of a coordinator (KIP-709). Share groups, and groups that have moved or gone since, are left
+    out."""
     names: dict[int, list[str]] = {}
-    for each in {each.group: each for each in listed}.values():
+    for each in {each.group: each for each in listed if each.type != SHARE}.values():
         names.setdefault(each.coordinator, []).append(each.group)
     responses = yield [
         Ask(
@@ -199,6 +226,16 @@ def committed_by_listed(
         for group in response.groups
         if not group.error_code
     }
+
+
+def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+    """The start offsets and the lag of those listed groups that are share groups."""
+    wanted = [each for each in listed if each.type == SHARE]
+    if not wanted:
+        return {}
+    from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
+
+    return (yield from share_operations.starts_by_listed(wanted))
 
 
 def _classic_group(listed: r.GroupListing, group: de.DescribedGroup) -> r.Group:
@@ -249,6 +286,20 @@ def _consumer_group(listed: r.GroupListing, group: cd.DescribedGroup) -> r.Group
     )
 
 
+def _share_group(listed: r.GroupListing, group: sd.DescribedGroup) -> r.Group:
+    members = [
+        r.GroupMember(
+            each.member_id, None, each.client_id, each.client_host.removeprefix("/"),
+            own := _partitions(each.assignment), each.member_epoch, own, SHARE,
+        )
+        for each in group.members
+    ]  # fmt: skip
+    return r.Group(
+        listed.group, group.group_state, SHARE, group.assignor_name, listed.coordinator,
+        _in_order(members), [], SHARE, group.group_epoch, group.assignment_epoch,
+    )  # fmt: skip
+
+
 def _in_order(members: list[r.GroupMember]) -> list[r.GroupMember]:
     return sorted(members, key=lambda each: (each.client_id, each.member))
 
@@ -277,9 +328,10 @@ def committed(
 ) -> Operation[dict[TopicPartition, int]]:
     """The offsets that a group has committed, for these partitions or for all.
 
-    Each is the next offset to read. Partitions without a committed offset are left out. With
-    `require_stable`, wait for the end of open transactions that commit offsets of the partitions
-    (KIP-447)."""
+    Each is the next offset to read; for a share group, its start offset. Partitions without one are
+    left out. With `require_stable`, which only consumer groups have, wait for the end of open
+    transactions that commit offsets of the partitions (KIP-447)."""
+    wanted = None if partitions is None else list(partitions)
 
     def code_of(response: of.OffsetFetchResponse) -> ErrorCode:
         code, found = fetched(response)
@@ -290,43 +342,62 @@ def committed(
     response, _ = yield from at_coordinator(
         GROUPS,
         group,
-        fetch_request(
-            group, None if partitions is None else list(partitions), require_stable=require_stable
-        ),
+        fetch_request(group, wanted, require_stable=require_stable),
         code_of,
         OFFSET_FETCH_VERSION,
         is_read_only=True,
     )
     code, found = fetched(response)
-    refuse(code, None, f"group {group}")
-    return {
+    result = {
         tp: each.committed_offset
         for tp, each in found
         if each.error_code == ErrorCode.NONE and each.committed_offset >= 0
     }
+    if not result and not require_stable and (yield from _is_share_group(group)):
+        from kcluster.client_core.share_operations import known, starts  # noqa: PLC0415 - rare
+
+        every = known((yield from starts(group)))
+        return every if wanted is None else {tp: every[tp] for tp in wanted if tp in every}
+    refuse(code, None, f"group {group}")
+    return result
 
 
 def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operation[list[r.Group]]:
-    by_group = yield from committed_by_listed(listed)
+    by_group: dict[str, Mapping[TopicPartition, int | None]] = {}
+    by_group |= yield from committed_by_listed(listed)
+    shared = yield from starts_by_listed(listed)
     for group in found:
-        if group.group not in by_group:
-            by_group[group.group] = yield from committed(group.group)
+        name = group.group
+        if group.type == SHARE:
+            from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
+
+            if name not in shared:
+                shared[name] = yield from share_operations.starts(name)
+            by_group[name] = {tp: each.offset for tp, each in shared[name].items()}
+        elif name not in by_group:
+            by_group[name] = yield from committed(name)
     wanted = {tp for each in by_group.values() for tp in each}
     wanted.update(tp for group in found for each in group.members for tp in each.partitions)
     known = yield from led(wanted)
     starts = yield from offsets(known, EARLIEST)
     ends = yield from offsets(known, LATEST)
     return [
-        msgspec.structs.replace(group, partitions=_rows(group, by_group[group.group], starts, ends))
+        msgspec.structs.replace(
+            group,
+            partitions=_rows(
+                group, by_group[group.group], starts, ends, shared.get(group.group, {})
+            ),
+        )
         for group in found
     ]
 
 
 def _rows(
     group: r.Group,
-    committed: Mapping[TopicPartition, int],
+    committed: Mapping[TopicPartition, int | None],
     starts: Mapping[TopicPartition, r.Offset],
     ends: Mapping[TopicPartition, r.Offset],
+    shared: Starts,
 ) -> list[r.GroupOffset]:
     owners = {tp: each for each in group.members for tp in each.partitions}
     rows = []
@@ -334,7 +405,12 @@ def _rows(
         at, owner = committed.get(tp), owners.get(tp)
         start = starts[tp].offset if tp in starts else None
         end = ends[tp].offset if tp in ends else None
-        deleted = 0 if at is None or start is None else max(0, start - at)
+        reached = at
+        if at is not None and end is not None and tp in shared and shared[tp].lag is not None:
+            # A share group finishes records in any order, and Kafka stores its start offset late.
+            reached = max(at, end - (shared[tp].lag or 0))
+        deleted = 0 if reached is None or start is None else max(0, start - reached)
+        lag = None if reached is None or end is None else max(0, end - reached - deleted)
         rows.append(
             r.GroupOffset(
                 tp.topic,
@@ -342,7 +418,7 @@ def _rows(
                 at,
                 start,
                 end,
-                None if at is None or end is None else max(0, end - at - deleted),
+                lag,
                 owner.member if owner is not None else None,
                 owner.host if owner is not None else None,
                 owner.client_id if owner is not None else None,
@@ -399,10 +475,19 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     return errors
 
 
-def commit(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
+def commit(
+    group: str, offsets: Mapping[TopicPartition, int], *, share: bool | None = None
+) -> Operation[None]:
     """Commit offsets for a group that has no members. Each is the next offset to read.
 
-    Raises ApiError when the group has members."""
+    A share group gets them as start offsets, and forgets its records in flight. `share` says
+    whether the group must be a share group; with None it may have any type. A group that does not
+    exist is created: as a share group if `share` is True. Raises ApiError when the group has
+    members."""
+    if share:
+        from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
+
+        return (yield from share_operations.alter(group, offsets))
     request = oc.OffsetCommitRequest(
         group_id=group,
         topics=[
@@ -420,6 +505,8 @@ def commit(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]
         ],
     )
     response, _ = yield from at_coordinator(GROUPS, group, request, _first, OFFSET_COMMIT_VERSION)
+    if share is None and _first(response) in OTHER_TYPE and (yield from _is_share_group(group)):
+        return (yield from commit(group, offsets, share=True))
     for topic in response.topics:
         for each in topic.partitions:
             refuse(each.error_code, None, f"{topic.name}-{each.partition_index}")
@@ -428,7 +515,9 @@ def commit(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]
 def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
     """Delete the committed offsets of these partitions.
 
-    Raises ApiError when members of the group are subscribed to their topics."""
+    Raises ApiError when members of the group are subscribed to their topics. A share group must
+    have no members, and `partitions` must have all partitions of their topics."""
+    partitions = list(partitions)
     request = od.OffsetDeleteRequest(
         group_id=group,
         topics=[
@@ -442,6 +531,10 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
         ],
     )
     response, _ = yield from at_coordinator(GROUPS, group, request, lambda each: each.error_code)
+    if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (yield from _is_share_group(group)):
+        from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
+
+        return (yield from share_operations.delete(group, partitions))
     refuse(response.error_code, None, f"group {group}")
     for topic in response.topics:
         for each in topic.partitions:

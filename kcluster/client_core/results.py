@@ -5,9 +5,14 @@ They have no error codes: when the cluster refuses a request, the method raises 
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from kcluster.model import TopicPartition
+
+SHARE: Final = "share"
+"""The type of share groups (KIP-932)."""
 
 
 class Broker(msgspec.Struct, frozen=True):
@@ -88,7 +93,7 @@ class GroupListing(msgspec.Struct, frozen=True):
     state: str
     protocol_type: str
     type: str
-    """classic or consumer; empty when the broker does not return it."""
+    """classic, consumer or share; empty when the broker does not return it."""
     coordinator: int
     """Broker id."""
 
@@ -101,11 +106,11 @@ class GroupMember(msgspec.Struct, frozen=True):
     partitions: list[TopicPartition]
     """Partitions that are assigned to this member now."""
     epoch: int | None = None
-    """The member epoch. This field and the following are set only in groups of type consumer."""
+    """The member epoch. This field and the following are not set in classic groups."""
     target: list[TopicPartition] = []
     """Partitions that this member will have when the current rebalance has ended."""
     protocol: str = ""
-    """The protocol that the member uses: consumer or classic."""
+    """The protocol that the member uses: consumer, classic or share."""
 
     @property
     def is_reconciled(self) -> bool:
@@ -117,15 +122,16 @@ class GroupOffset(msgspec.Struct, frozen=True):
     topic: str
     partition: int
     committed: int | None
-    """The next offset to read; None when no offset is committed."""
+    """The next offset to read; None when no offset is committed. In a share group, this is the
+    start offset: that of the first record that is neither accepted nor archived."""
     log_start: int | None
     """None, like `log_end`, when the partition has no leader or its topic was deleted."""
     log_end: int | None
     lag: int | None
     """How many records the group can still read."""
     member: str | None
-    """Id of the member that the partition is assigned to. This and the following fields are None
-    when there is none."""
+    """Id of the member that the partition is assigned to; in a share group, of one of them. This
+    and the following fields are None when there is none."""
     host: str | None
     client_id: str | None
     deleted: int = 0
@@ -145,9 +151,9 @@ class Group(msgspec.Struct, frozen=True):
     members: list[GroupMember]
     partitions: list[GroupOffset] = []
     type: str = "classic"
-    """The group protocol: classic or consumer."""
+    """The group protocol: classic, consumer or share."""
     epoch: int | None = None
-    """The group epoch. This field and the next are set only in groups of type consumer."""
+    """The group epoch. This field and the next are not set in classic groups."""
     assignment_epoch: int | None = None
 
     @property

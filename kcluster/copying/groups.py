@@ -12,7 +12,8 @@ from typing import Final
 import msgspec
 
 from kcluster.client.admin import Admin
-from kcluster.client_core.group_operations import committed_by_listed
+from kcluster.client_core.group_operations import committed_by_listed, starts_by_listed
+from kcluster.client_core.results import SHARE
 from kcluster.copying.questions import GROUP
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicPartition
@@ -33,7 +34,7 @@ class GroupResult(msgspec.Struct):
 
 def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
     """The offsets in these topics of all groups that this user may describe."""
-    listed = [each for each in source.groups() if each.group != GROUP]
+    listed = [each for each in source.groups() if each.group != GROUP and each.type != SHARE]
     found = source.do(committed_by_listed(listed))
     for each in listed:
         if each.group not in found:  # it has moved to another coordinator
@@ -43,6 +44,18 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
         for group, offsets in sorted(found.items())
     }
     return {group: offsets for group, offsets in chosen.items() if offsets}
+
+
+def share_groups(source: Admin, topics: Container[str]) -> list[str]:
+    """The share groups that read one of these topics, or whose topics are not known. They are not
+    copied, because Kafka does not tell which records after the start offset are accepted."""
+    listed = [each for each in source.groups() if each.type == SHARE]
+    found = source.do(starts_by_listed(listed))
+    return [
+        each.group
+        for each in listed
+        if each.group not in found or any(tp.topic in topics for tp in found[each.group])
+    ]
 
 
 def write(
@@ -64,7 +77,7 @@ def write(
             forward = {tp: each for tp, each in wanted.items() if each > present.get(tp, -1)}
             if forward:
                 # A coordinator refuses this if the group has members.
-                target.commit(group, forward)
+                target.commit(group, forward, share=False)
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT:
                 raise

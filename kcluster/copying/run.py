@@ -33,10 +33,13 @@ from kcluster.copying.schemas import SchemaCopy
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.topics import TopicPlan, Topics, final_options, is_internal
 from kcluster.errors import DENIALS, EXIT_UNKNOWN, EXIT_USAGE, ApiError, ErrorCode, UsageError
-from kcluster.model import counted, printable
+from kcluster.model import counted, first_names, printable
 from kcluster.wire.messages.create_acls import AclCreation
 
 STEP_MS: Final = 200
+
+NAMED_MAX: Final = 8
+"""A note names at most so many groups."""
 
 LOOK_AGAIN_S: Final = 5.0
 """How often a copy that follows looks for new topics, partitions, schemas and group offsets."""
@@ -136,6 +139,7 @@ class Copy:
             plan.notes.append(Problem("groups", text))
         else:
             plan.groups = list(self._read_groups(plan.notes.append))
+            self._note_share_groups()
         if self._request.has_acls:
             self._plan_acls()
 
@@ -224,6 +228,16 @@ class Copy:
                 raise
             note(Problem("groups", f"not copied, since this user may not read them: {error}"))
             return {}
+
+    def _note_share_groups(self) -> None:
+        if any(each.subject == "groups" for each in self.plan.notes):
+            return  # This user may not read groups.
+        if names := groups.share_groups(self._source, {each.name for each in self.plan.topics}):
+            text = (
+                f"not copied: {first_names(names, NAMED_MAX)}. In the target they begin at the end,"
+                " unless `kcluster group reset --share` gives them a start"
+            )
+            self.plan.notes.append(Problem("share groups", text))
 
     def _records(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopy:
         masks, request = self._masks, self._request

@@ -8,7 +8,7 @@ Begin with `turn.py`: each state machine takes events and writes its output into
     metadata             the metadata log, and the image of the cluster that results from it
     purgatory, watchers  requests that wait; connections that subscribe to a process's state
     traces               the state changes that are reported as events
-    rebalance_texts      the traces that explain a rebalance, in words
+    rebalance_texts      the traces about the members of groups, in words
     frequency            limits events about what happens often
     refusals             events about clients that cannot sign in, or lack a right
 """

@@ -1,4 +1,4 @@
-"""Puts the traces that explain a rebalance into words, for events and for `kcluster why`."""
+"""Puts the traces about the members of groups into words, for events and for `kcluster why`."""
 
 from __future__ import annotations
 
@@ -29,6 +29,19 @@ MEMBER_CHANGES = {
 }
 """The text for each `change` of a trace. The trace's `waited_ms` takes the place of the braces."""
 
+SHARE_CHANGES = MEMBER_CHANGES | {
+    t.MemberChange.SESSION_EXPIRED: "was removed: it sent no heartbeat (session timeout)"
+}
+"""The same for share groups, whose trace has no `waited_ms`."""
+
+RETURNS = {
+    t.Returned.RELEASED: "released by {}",
+    t.Returned.REJECTED: "rejected by {}",
+    t.Returned.LOCK_EXPIRED: "the lock of {} expired",
+    t.Returned.SESSION_ENDED: "{} closed or lost its connection",
+}
+"""The text for each `cause` of `RecordsReturned`. The member takes the place of the braces."""
+
 RANGES_SHOWN = 8
 """How many ranges of partitions a text names. The other partitions are counted."""
 
@@ -38,6 +51,27 @@ def span_text(ms: int) -> str:
     if ms < 1000:
         return f"{ms} ms"
     return f"{ms / 1000:.1f} s" if ms < 120_000 else time_text(ms // 1000 * 1000)
+
+
+def range_text(first: int, last: int) -> str:
+    """7, or 7..12; both ends are inclusive."""
+    return f"{first}..{last}" if first < last else str(first)
+
+
+def offsets_text(first: int, last: int) -> str:
+    return f"{'offsets' if first < last else 'offset'} {range_text(first, last)}"
+
+
+def share_change_text(trace: t.ShareGroupChanged) -> str:
+    """What has caused a new epoch of a share group."""
+    if not trace.member:
+        return t.TOPICS_CHANGED
+    return f"{trace.member} {SHARE_CHANGES.get(trace.change, 'changed')}"
+
+
+def return_text(cause: str, member: str) -> str:
+    """Why a member of a share group does not hold records any more."""
+    return RETURNS.get(cause, "not accepted by {}").format(member)
 
 
 def member_text(trace: t.MemberChanged) -> str:
@@ -55,7 +89,7 @@ def member_text(trace: t.MemberChanged) -> str:
 def move_text(trace: t.PartitionsMoved) -> str:
     """Describe a move, as in "orders-0..2,5 went from a to b, unread for 12 ms"."""
     ranges = consecutive(trace.partitions)[:RANGES_SHOWN]
-    numbers = ",".join(f"{low}..{high}" if low < high else str(low) for low, high in ranges)
+    numbers = ",".join(range_text(low, high) for low, high in ranges)
     what = f"{trace.of_topic}-{numbers}"
     if more := trace.count - sum(high - low + 1 for low, high in ranges):
         what += f" and {more:,} more"

@@ -1,4 +1,4 @@
-"""The question about consumer groups, whose answers become events.
+"""The question about consumer groups and share groups, whose answers become events.
 
 Each look lists the groups of a broker, and describes some of them: first those whose state has
 changed, then those that were described longest ago. So the cost of a look hardly grows with the
@@ -32,6 +32,9 @@ FORGET_MS: Final = 300_000
 
 NAMED_MAX: Final = 3
 """The text of an event names so many members or partitions, and counts the others."""
+
+CLASSIC: Final = ("", "classic")
+"""The type of a classic group, in ListGroups before version 5 and from then on."""
 
 EMPTY: Final = frozenset({"Empty", "Dead"})
 SETTLED: Final = EMPTY | {"Stable"}
@@ -87,7 +90,18 @@ class Groups:
                     for m in each.members
                 ]
                 self._take(known, id, each.group_id, each.error_code, each.group_state, members)
-        if names := [each.group_id for each in wanted if each.group_type.lower() != "consumer"]:
+        if names := [each.group_id for each in wanted if each.group_type.lower() == "share"]:
+            from kcluster.wire.messages import share_group_describe as sd  # noqa: PLC0415 - rare
+
+            described = yield Ask(sd.ShareGroupDescribeRequest(group_ids=names), 10 * len(names))
+            for each in described.groups:
+                # Members share their partitions, so none moves from one to another.
+                members = [
+                    _Member(m.member_id, _name(m.client_id, m.client_host), ())
+                    for m in each.members
+                ]
+                self._take(known, id, each.group_id, each.error_code, each.group_state, members)
+        if names := [each.group_id for each in wanted if each.group_type.lower() in CLASSIC]:
             described = yield Ask(DescribeGroupsRequest(groups=names), 10 * len(names))
             for each in described.groups:
                 members = [_classic(member, each.protocol_type) for member in each.members]
@@ -103,7 +117,7 @@ class Groups:
             name: each for name, each in self._groups.items() if now_ms < each.listed_ms + FORGET_MS
         }
         for each in listed:
-            if each.group_type.lower() not in ("", "classic", "consumer"):
+            if each.group_type.lower() not in (*CLASSIC, "consumer", "share"):
                 continue
             group = groups.setdefault(each.group_id, _Group([] if id in self._due_ms else None))
             group.listed_ms = now_ms

@@ -23,7 +23,7 @@ from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.files.checked_replica import ReadOnlyFiles
 from kcluster.files.record_json import content_field, header_list
 from kcluster.files.verify_log import base_offsets
-from kcluster.model import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, topic_id_text
+from kcluster.model import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, topic_id_text
 from kcluster.wire import group_records, transaction_records
 from kcluster.wire.compression import Compression
 from kcluster.wire.markers import decode_marker
@@ -195,8 +195,7 @@ def _batch(
 
 def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict[str, Any]:
     """A record as JSON values. Keys and values are text, or base64 in `key_base64` and
-    `value_base64`. Those of the metadata log, of `__consumer_offsets` and of
-    `__transaction_state` are decoded."""
+    `value_base64`. Those of the metadata log and of the internal topics are decoded."""
     shown: dict[str, Any] = {"offset": record.offset, "timestamp": record.timestamp}
     if is_control and record.key is not None:
         marker = decode_marker(record)
@@ -211,6 +210,8 @@ def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict
         shown |= _group(record.key, record.value)
     elif topic == TRANSACTIONS_TOPIC and record.key is not None:
         shown |= _transaction(record.key, record.value)
+    elif topic == SHARE_STATE_TOPIC and record.key is not None:
+        shown |= _share_state(record.key, record.value)
     else:
         shown |= content_field("key", record.key) | content_field("value", record.value)
     if record.headers:
@@ -249,6 +250,24 @@ def _transaction(key: bytes, value: bytes | None) -> dict[str, Any]:
             content = transaction_records.decode_value(value)
             state = State(content.transaction_status).title
             return {"transactional_id": id, "state": state, "value": msgspec.to_builtins(content)}
+    except (CorruptLogError, ValueError) as error:
+        return {**content_field("key", key), **content_field("value", value), "problem": str(error)}
+    return content_field("key", key) | content_field("value", value)
+
+
+def _share_state(key: bytes, value: bytes | None) -> dict[str, Any]:
+    from kcluster.wire import share_state_records as stored  # noqa: PLC0415 - rarely needed
+
+    try:
+        found = stored.decode_key(key)
+        if found is not None:
+            shown_key = msgspec.to_builtins(found) | {"topic_id": topic_id_text(found.topic_id)}
+            if value is None:
+                return {"key": shown_key, "value": None}
+            content = msgspec.to_builtins(stored.decode_value(value))
+            for batch in content["state_batches"]:
+                batch["delivery_state"] = stored.DeliveryState(batch["delivery_state"]).name.lower()
+            return {"key": shown_key, "value": content}
     except (CorruptLogError, ValueError) as error:
         return {**content_field("key", key), **content_field("value", value), "problem": str(error)}
     return content_field("key", key) | content_field("value", value)

@@ -15,6 +15,8 @@ timeline         the steps of a failover, from events
 outages          what each fault did, from events; `outage_texts` says it in a sentence
 causes           why a partition is as it is, from the journal of events
 rebalances       why a group has rebalanced, from the same journal
+returns          which records of share groups came back or were archived, from the same journal
+shares           the records that share groups have in flight, and who holds them
 leaderships      when brokers began to lead a partition, and with which log
 process_history  the last events of each process
 """

@@ -15,14 +15,21 @@ from typing import Final, NamedTuple
 import msgspec
 
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import member_text, move_text, pause_text, span_text
+from kcluster.core.rebalance_texts import (
+    member_text,
+    move_text,
+    pause_text,
+    share_change_text,
+    span_text,
+)
 from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition, counted, printable
 from kcluster.observe.causes import Change, explain
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.process_history import Clock
+from kcluster.observe.returns import ReturnedRecords, returned_records
 from kcluster.wire.events import ClusterEvent, first_after_loss
 
-TYPES: Final = frozenset({"group", "member"})
+TYPES: Final = frozenset({"group", "member", "share"})
 """The types of the events about groups."""
 
 TOO_LATE: Final = frozenset(
@@ -64,7 +71,8 @@ class Entry(msgspec.Struct):
     """One rebalance, or something that has happened to the group between two of them."""
 
     kind: str
-    """rebalance; or restart (of a static member, without a rebalance), coordinator or deleted."""
+    """rebalance; or restart (of a static member, without a rebalance), coordinator or deleted.
+    A share group has epoch in place of rebalance, because no member stops reading."""
     at_ms: int
     ended_ms: int | None = None
     """The wall clock time of the end; None when no end is stored."""
@@ -93,6 +101,8 @@ class GroupHistory(msgspec.Struct, frozen=True):
     """Whether the journal still has its oldest events."""
     journal_begins_ms: int
     entries: list[Entry]
+    returned: list[ReturnedRecords] = []
+    """The records that members of a share group have not accepted."""
 
 
 def is_about(event: ClusterEvent, group: str) -> bool:
@@ -117,7 +127,8 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
             reader.apply(each, traces[each.seq])
     first = first_after_loss(events)
     begins_ms = first.at_ms if first else events[0].at_ms if events else 0
-    return GroupHistory(group, first is None, begins_ms, reader.entries)
+    returned = returned_records(event for event, _ in own)
+    return GroupHistory(group, first is None, begins_ms, reader.entries, returned)
 
 
 class _Reader:
@@ -159,6 +170,9 @@ class _Reader:
                 self._moved(at_ms, trace)
             case t.GroupSettled():
                 self._settled(at_ms, trace)
+            case t.ShareGroupChanged(_, epoch, members, member, kind):
+                step = Step(at_ms, kind or "topics", printable(share_change_text(trace)), member)
+                self.entries.append(Entry("epoch", at_ms, at_ms, epoch, members, [step]))
             case t.GroupDeleted():
                 self.entries.append(Entry("deleted", at_ms, at_ms))
                 self._open, self._has_members = None, False
@@ -255,6 +269,12 @@ def lines_of(entry: Entry) -> Iterator[Said]:
     """The first line says what the entry is. The others have its details in the order of time."""
     if entry.kind == "coordinator":
         yield Said(entry.at_ms, "head", entry.steps[0].text)
+        return
+    if entry.kind == "epoch":
+        members = counted(entry.members or 0, "member")
+        yield Said(
+            entry.at_ms, "head", f"epoch {entry.generation}, {members}: {entry.steps[0].text}"
+        )
         return
     yield Said(entry.at_ms, "head", _head(entry))
     steps = [Said(s.at_ms, "late" if s.kind in TOO_LATE else "step", s.text) for s in entry.steps]

@@ -12,7 +12,14 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import member_text, move_text, pause_text
+from kcluster.core.rebalance_texts import (
+    member_text,
+    move_text,
+    offsets_text,
+    pause_text,
+    return_text,
+    share_change_text,
+)
 from kcluster.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
 from kcluster.wire.events import ClusterEvent, isr_text, leader_text, replicas_text
 
@@ -232,6 +239,13 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
         case t.GroupConverted(group, protocol, members):
             joined = counted(members, "member")
             return "group", f"{group} now uses the {protocol} protocol, {joined}"
+        case t.ShareGroupChanged(group, epoch, members):
+            joined = counted(members, "member")
+            return "group", f"{group} starts epoch {epoch}, {joined}: {share_change_text(trace)}"
+        case t.RecordsReturned(_, _, group, first, last, count, limit, member, cause, is_archived):
+            what = f"{offsets_text(first, last)} {'archived' if is_archived else 'came back'}"
+            why = return_text(cause, member)
+            return "share", f"{group}: {what} after delivery {count} of {limit}: {why}"
         case t.GroupDeleted(group):
             return "group", f"{group} deleted"
         case t.OffsetsExpired(group, count):

@@ -21,7 +21,7 @@ FOLDED = frozenset(
     {"isr", "election", "reassign", "role", "log", "segment", "retention", "compaction"}
 )
 
-FOLDED_EVENTS = frozenset({"GroupsLoaded"})
+FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned"})
 """Further events that share a line, although others of their type do not."""
 
 COMMAND = "command"

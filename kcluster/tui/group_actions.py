@@ -5,6 +5,7 @@ Each is shown as the command line that does the same.
 
 from __future__ import annotations
 
+import functools
 import signal
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -129,7 +130,7 @@ def _look_up(
         def act(admin: Admin) -> None:
             for found in admin.describe_groups([group.name], with_offsets=False):
                 refuse_active(found, "")
-            admin.commit(group.name, changed)
+            admin.commit(group.name, changed, share=group.is_shared)
 
         action = client_action(
             host.view, "group reset", arguments, f"moving the offsets of {group.name}",
@@ -191,13 +192,14 @@ def add_member(host: Host, members: StartedMembers, group: WatchedGroup | None) 
     """Ask for the kind of a new member, and start it."""
     topics = list(by_topic(group.partitions)) if group is not None else []
     if group is None or not topics:
-        _ask_for_member(host, members, group.name if group is not None else "")
+        # The form starts members of consumer groups.
+        _ask_for_member(host, members, "" if group is None or group.is_shared else group.name)
         return
     name, about = group.name, ", ".join(topics)
+    start = functools.partial(_start, host, members, name, topics, is_shared=group.is_shared)
     host.ask(Menu(f"start a member of {name}, which reads {about}", [
-        Choice("a", "as fast as it can", lambda: _start(host, members, name, topics)),
-        Choice("s", f"slowly: {SLOW_RATE} records a second",
-               lambda: _start(host, members, name, topics, SLOW_RATE)),
+        Choice("a", "as fast as it can", start),
+        Choice("s", f"slowly: {SLOW_RATE} records a second", lambda: start(SLOW_RATE)),
         Choice("n", "of another group, or with other topics",
                lambda: _ask_for_member(host, members, "", " ".join(topics))),
     ]))  # fmt: skip
@@ -220,10 +222,16 @@ def _ask_for_member(host: Host, members: StartedMembers, group: str, topics: str
 
 
 def _start(
-    host: Host, members: StartedMembers, group: str, topics: Sequence[str], rate: str = ""
+    host: Host,
+    members: StartedMembers,
+    group: str,
+    topics: Sequence[str],
+    rate: str = "",
+    *,
+    is_shared: bool = False,
 ) -> None:
     view = host.view
-    arguments = [*topics, "-g", group, "--from", "start"]
+    arguments = [*topics, *(["--share", group] if is_shared else ["-g", group, "--from", "start"])]
     arguments += ["--rate", rate] if rate else []
     member = members.start(view.name, group, arguments)
     if member is None:
@@ -256,10 +264,12 @@ def end_member(
             return
         member = started[-1]
     one = member
+    ending = "gives back its records" if group.is_shared else "commits its offsets"
+    done = "accepted" if group.is_shared else "committed"
     host.ask(Menu(f"end {one.client_id}, a member of {group.name}", [
-        Choice("t", "stop it: it commits its offsets, and leaves the group",
+        Choice("t", f"stop it: it {ending}, and leaves the group",
                lambda: _end(host, one, signal.SIGTERM), "x"),
-        Choice("k", "kill -9: what it has not committed will be read again",
+        Choice("k", f"kill -9: what it has not {done} will be read again",
                lambda: _end(host, one, signal.SIGKILL), "9"),
     ]))  # fmt: skip
 

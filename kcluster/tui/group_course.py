@@ -50,10 +50,19 @@ class Sample(NamedTuple):
     """How many records the group has read since the first sample."""
     written: int = 0
     """How many records were written to its partitions since the first sample."""
+    unfinished: Mapping[TopicPartition, int] = {}
+    """The lag of a share group, as the brokers count it."""
+
+    def reached(self, tp: TopicPartition) -> int:
+        """The committed offset. A share group finishes records in any order, and Kafka stores its
+        start offset late, so it gets the offset from which a consumer group has the same lag."""
+        if tp in self.unfinished and tp in self.ends:
+            return max(self.committed[tp], self.ends[tp] - self.unfinished[tp])
+        return self.committed[tp]
 
     def position(self, tp: TopicPartition) -> int:
         """The first offset that the group can still read."""
-        return max(self.committed[tp], self.starts.get(tp, 0))
+        return max(self.reached(tp), self.starts.get(tp, 0))
 
     def lag_of(self, tp: TopicPartition) -> int | None:
         if tp not in self.committed or tp not in self.ends:
@@ -68,7 +77,7 @@ class Sample(NamedTuple):
         read = 0
         for tp in partitions:
             if tp in self.committed and tp in before.committed:
-                was, at, start = before.committed[tp], self.committed[tp], self.starts.get(tp, 0)
+                was, at, start = before.reached(tp), self.reached(tp), self.starts.get(tp, 0)
                 read += at - (start if was < start <= at else was)
         return read
 
@@ -99,19 +108,22 @@ class Course:
         committed: Mapping[TopicPartition, int],
         ends: Mapping[TopicPartition, int],
         starts: Mapping[TopicPartition, int],
+        unfinished: Mapping[TopicPartition, int] | None = None,
     ) -> None:
-        """`ends` are the high watermarks, and `starts` the log start offsets."""
+        """The arguments are those of `Sample`."""
+        unfinished = unfinished or {}
         if self.lag is None:
             self.samples.clear()  # What a group reads before its first commit is not known.
         last = self.samples[-1] if self.samples else None
-        if last is not None and (committed, ends, starts) == (
+        if last is not None and (committed, ends, starts, unfinished) == (
             last.committed,
             last.ends,
             last.starts,
+            last.unfinished,
         ):
             self._append(last._replace(at_ms=at_ms))  # The samples share their offsets.
             return
-        now = Sample(at_ms, committed, ends, starts)
+        now = Sample(at_ms, committed, ends, starts, unfinished=unfinished)
         lag = sum(now.lag_of(tp) or 0 for tp in committed)
         read = written = 0
         if last is not None:
@@ -164,7 +176,7 @@ class Course:
         if not self.samples:
             return {}
         last = self.samples[-1]
-        counts = ((tp, last.position(tp) - at) for tp, at in last.committed.items())
+        counts = ((tp, last.position(tp) - last.reached(tp)) for tp in last.committed)
         return {tp: count for tp, count in counts if count}
 
     def cells(self, count: int) -> list[int | None]:
@@ -282,7 +294,9 @@ def _rate(points: Sequence[tuple[int, int]]) -> float | None:
         longest = max(b[0] - a[0] for a, b in itertools.pairwise(changes))
         if points[-1][0] - last[0] > 1.5 * longest:
             last = points[-1]
-    return 1000 * (last[1] - first[1]) / (last[0] - first[0])
+    # The lag of a share group and the end of a log are read at different times, so what the group
+    # has reached can seem to fall.
+    return 1000 * max(0, last[1] - first[1]) / (last[0] - first[0])
 
 
 def duration(seconds: float) -> str:

@@ -11,6 +11,7 @@ from kcluster.command_hints import typed
 from kcluster.model import OFFSETS_TOPIC, counted
 from kcluster.observe.local_time import clock
 from kcluster.observe.rebalances import GroupHistory, Said, explain_group, is_about, lines_of
+from kcluster.observe.returns import returned_lines
 from kcluster.processes.journal import read_events
 from kcluster.tui.lines import Line, clean
 from kcluster.tui.partition_files import READING_SHARE
@@ -52,9 +53,11 @@ class GroupJournal:
 
 
 def history_rows(history: GroupHistory, width: int) -> list[Line]:
-    """The rebalances with their details, the newest first."""
+    """The rebalances with their details, the newest first. Before them come the records that a
+    share group has not accepted."""
     newest = history.entries[-ENTRIES_MAX:]
-    said = [line for entry in reversed(newest) for line in lines_of(entry)]
+    said = [Said(*line) for line in returned_lines(history.returned)]
+    said += [line for entry in reversed(newest) for line in lines_of(entry)]
     rows = [row for line in said for row in _rows(line, width)]
     note = ""
     if earlier := len(history.entries) - len(newest):

@@ -1,12 +1,13 @@
-"""Draws consumer groups: a summary, and the rows of members and partitions."""
+"""Draws groups: a summary, and the rows of members and partitions."""
 
 from __future__ import annotations
 
 import textwrap
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.client_core.results import GroupMember
+from kcluster.core.rebalance_texts import range_text, span_text
 from kcluster.model import TopicPartition, counted
 from kcluster.tui import figures
 from kcluster.tui.group_course import CELL_MS, Course
@@ -14,6 +15,9 @@ from kcluster.tui.group_watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import deleted, idle, name, why
 from kcluster.tui.lines import Line, Row, clean, cut_partition, left, right, width_of
 from kcluster.tui.symbols import Symbols, block
+
+if TYPE_CHECKING:
+    from kcluster.wire.monitoring import ShareRange
 
 LABEL = 12
 """The width of the labels in the summary."""
@@ -26,6 +30,9 @@ LOW = 10
 
 ASSIGNOR_FROM = 100
 """A summary of this width also names the assignor."""
+
+RANGES_MAX = 10
+"""How many ranges of records in flight are shown for a partition of a share group."""
 
 NAME_MIN, NAME_USUAL = 18, 48
 OFFSET, LAG, RATE = 13, 8, 9
@@ -133,10 +140,16 @@ class GroupRow(NamedTuple):
     """None in the row of the member itself."""
     partitions: Sequence[TopicPartition] = ()
     """In the row of a member: all that it has."""
+    records: ShareRange | None = None
+    """In a row below a partition of a share group: some of its records in flight."""
+    more: int = 0
+    """In the last of these rows: how many further ranges have no row."""
 
 
 def by_member(group: WatchedGroup) -> list[GroupRow]:
     """Each member with its partitions below it, and at the end those without a member."""
+    if group.is_shared:
+        return _shared(group, group.partitions)
     rows = []
     for member in group.members:
         rows.append(GroupRow(member, partitions=member.partitions))
@@ -152,10 +165,23 @@ def by_member(group: WatchedGroup) -> list[GroupRow]:
 def by_lag(group: WatchedGroup) -> list[GroupRow]:
     """The partitions, those with the largest lag first."""
     owners, course = group.owners(), group.course
-    return [
-        GroupRow(owners.get(tp), tp)
-        for tp in sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
-    ]
+    ordered = sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
+    if group.is_shared:
+        return _shared(group, ordered)
+    return [GroupRow(owners.get(tp), tp) for tp in ordered]
+
+
+def _shared(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[GroupRow]:
+    """The partitions of a share group, each with its unfinished records, and then its members."""
+    from kcluster.observe.shares import unfinished  # noqa: PLC0415 - few have share groups
+
+    rows = []
+    for tp in partitions:
+        ranges = unfinished(group.in_flight[tp]) if tp in group.in_flight else []
+        rows += [GroupRow(None, tp), *(GroupRow(None, tp, (), r) for r in ranges[:RANGES_MAX])]
+        if len(ranges) > RANGES_MAX:
+            rows.append(GroupRow(None, tp, more=len(ranges) - RANGES_MAX))
+    return rows + [GroupRow(each, partitions=each.partitions) for each in group.members]
 
 
 def longest_name(group: WatchedGroup) -> int:
@@ -170,9 +196,10 @@ def _name_width(width: int, longest: int) -> int:
     return max(NAME_MIN, min(NAME_USUAL, rest - 12), min(longest, rest))
 
 
-def head(width: int, longest: int) -> Line:
-    row = Row().add(left("MEMBER, PARTITION", _name_width(width, longest)))
-    row.add(right("COMMITTED", OFFSET)).add(right("LOG END", OFFSET))
+def head(width: int, longest: int, *, is_shared: bool = False) -> Line:
+    names, at = ("PARTITION, MEMBER", "START") if is_shared else ("MEMBER, PARTITION", "COMMITTED")
+    row = Row().add(left(names, _name_width(width, longest)))
+    row.add(right(at, OFFSET)).add(right("LOG END", OFFSET))
     return row.add(right("LAG", LAG)).add(right("READS/s", RATE)).line(base="dim")
 
 
@@ -189,12 +216,14 @@ def line(
     """`longest` is the result of `longest_name`. `with_member` adds the member to the row of a
     partition."""
     wide = _name_width(width, longest)
+    if group.is_shared and (row.tp is None or row.records is not None or row.more):
+        return _shared_line(row, group, wide)
     if row.tp is None:
         return _member_line(row, group, wide)
     tp, course = row.tp, group.course
     committed = course.samples[-1].committed.get(tp) if course.samples else None
     end, lag = watch.high_watermark(tp), course.lag_of(tp)
-    indent = "" if with_member else "  "
+    indent = "" if with_member or group.is_shared else "  "
     text = Row().add(left(indent + cut_partition(*tp, wide - len(indent) - 1), wide))
     text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
     if end is None:
@@ -205,7 +234,7 @@ def line(
         text.add(right(str(end), OFFSET))
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")
     text.add(right(rate(course.read_of(tp)), RATE))
-    if with_member:
+    if with_member and not group.is_shared:
         member = "no member" if row.member is None else name(row.member)
         text.add(f"  {member}", "warn" if row.member is None else "dim")
     elif (spare := width - text.width - 2) >= 8 and course.lag:
@@ -227,6 +256,31 @@ def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")
     text.add(right(rate(course.read_of(*own) if own else 0), RATE))
     return text.line()
+
+
+def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
+    """The line of a member of a share group, or of records in flight."""
+    from kcluster.observe import shares  # noqa: PLC0415 - few have share groups
+
+    if (member := row.member) is not None:
+        facts = counted(len(row.partitions), "partition")
+        if group.in_flight:
+            ranges = (each for state in group.in_flight.values() for each in state.ranges)
+            held = shares.count(each for each in ranges if each.member_id == member.member)
+            facts += f", holds {counted(held, 'record')}"
+        text = Row().add(left(name(member), wide), "title")
+        return text.add(f"  {facts}  {clean(member.host)}").line()
+    if row.records is None or row.tp is None:
+        return ((f"  and {counted(row.more, 'more range')}", "dim"),)
+    records, limit = row.records, group.in_flight[row.tp].delivery_limit
+    is_held = records.state == shares.ACQUIRED
+    text = Row().add(f"  {range_text(records.first_offset, records.last_offset):<12} ")
+    deliveries = f"delivery {records.delivery_count} of {limit}"
+    text.add(deliveries, "warn" if records.delivery_count > is_held else "")
+    if not is_held:
+        return text.add(" has ended; waits for a member", "dim").line()
+    lock = span_text(records.lock_left_ms)
+    return text.add(f"  lock {lock:>6}  held by {clean(shares.holder(records))}").line()
 
 
 def shown(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:

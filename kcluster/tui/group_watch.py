@@ -1,4 +1,4 @@
-"""Watches the consumer groups of a cluster, for the pages that show them.
+"""Watches the consumer groups and share groups of a cluster, for the pages that show them.
 
 GroupFeed    asks the coordinators, in the thread of a page
 GroupWatch   has what is known of all groups; the pages share it
@@ -12,17 +12,23 @@ from __future__ import annotations
 
 import itertools
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
+from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
+from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.find import connect
 from kcluster.tui.group_course import NOBODY_READS, Course, Outlook
 from kcluster.tui.view import View
+
+if TYPE_CHECKING:
+    from kcluster.observe.shares import InFlight
 
 EVERY_S: Final = 1.0
 EXTERNAL_EVERY_S: Final = 2.0
@@ -49,6 +55,10 @@ class Found(NamedTuple):
     committed: dict[str, dict[TopicPartition, int]]
     described: list[Group]
     """The groups on the screen and new ones, with their members."""
+    unfinished: Mapping[str, Mapping[TopicPartition, int]] = {}
+    """The lag of share groups, whose start offsets are in `committed`."""
+    in_flight: Mapping[str, InFlight] = {}
+    """The records in flight of the share groups on the screen, in a cluster of this machine."""
 
 
 class GroupFeed:
@@ -57,6 +67,7 @@ class GroupFeed:
     def __init__(self, view: View) -> None:
         self._view = view
         self._admin: Admin | None = None
+        self._sources: tuple[ControlClient, BusClient] | None = None
         self._listed: list[GroupListing] = []
         self._list_at = 0.0
         """When the groups are listed again."""
@@ -79,16 +90,36 @@ class GroupFeed:
             listed = self._listed = admin.groups()
             self._list_at = time.monotonic() + LIST_S_MAX
         wanted = [each for each in self._listed if each.group in shown or each.group not in known]
-        committed = admin.do(ops.committed_by_listed(self._listed if is_whole else wanted))
+        asked = self._listed if is_whole else wanted
+        committed = admin.do(ops.committed_by_listed(asked))
+        shared = [each for each in asked if each.type == results.SHARE]
+        unfinished = {}
+        for name, own in (admin.do(ops.starts_by_listed(shared)) if shared else {}).items():
+            committed[name] = {tp: at for tp, (at, _) in own.items() if at is not None}
+            unfinished[name] = {tp: lag for tp, (_, lag) in own.items() if lag is not None}
         described = admin.do(ops.describe_listed(wanted))
+        in_flight = self._in_flight([each.group for each in shared if each.group in shown])
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
         least_s = EXTERNAL_EVERY_S if self._view.is_external else EVERY_S
         self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
-        return Found(int(now_s * 1000), listed, committed, described)
+        return Found(int(now_s * 1000), listed, committed, described, unfinished, in_flight)
+
+    def _in_flight(self, names: list[str]) -> dict[str, InFlight]:
+        if not names or self._view.is_external:
+            return {}
+        from kcluster.observe.shares import in_flight  # noqa: PLC0415 - few have share groups
+
+        if self._sources is None:
+            self._sources = connect(self._view.name), BusClient()
+        found = in_flight(*self._sources, names[0] if len(names) == 1 else None)
+        return {name: found.get(name, {}) for name in names}
 
     def close(self) -> None:
+        for source in self._sources or ():
+            source.close()
+        self._sources = None
         if self._admin is not None:
             self._admin.close()
             self._admin = None
@@ -105,6 +136,8 @@ class WatchedGroup:
     """Since when partitions are being assigned anew; None if they are not."""
     topics: set[str] = field(default_factory=set)
     """Those of `partitions`, for the filter, which looks at all groups."""
+    in_flight: InFlight = field(default_factory=dict)
+    """Known only for a share group that is on the screen, in a cluster of this machine."""
 
     def describe(self, group: Group) -> None:
         before = self.described
@@ -119,6 +152,11 @@ class WatchedGroup:
     @property
     def name(self) -> str:
         return self.listing.group
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether it is a share group."""
+        return self.listing.type == results.SHARE
 
     @property
     def members(self) -> list[GroupMember]:
@@ -179,6 +217,7 @@ class GroupWatch:
         for group in found.described:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.describe(group)
+                watched.in_flight = found.in_flight.get(group.group, {})
         read = {tp for each in found.committed.values() for tp in each}
         logs = {tp: log for tp in read if (log := self._leader(tp)) is not None}
         ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
@@ -192,6 +231,7 @@ class GroupWatch:
                 committed,
                 {tp: ends[tp] for tp in committed if tp in ends},
                 {tp: starts[tp] for tp in committed if tp in starts},
+                found.unfinished.get(name),
             )
             watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
             if watched.state not in REBALANCES:

@@ -1,4 +1,4 @@
-"""Says in one sentence why a consumer group is behind, and why members are idle."""
+"""Says in one sentence why a group is behind, and why members are idle."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ members when a group is new (`group.initial.rebalance.delay.ms`)."""
 def why(group: WatchedGroup, watch: GroupWatch) -> str:
     """The first of the known causes that applies, the most certain ones first. It is "" while the
     rates are being measured."""
-    for cause in (_no_leader, _rebalance, _no_members, _transaction, _stopped_members, _unowned):
+    stopped = _held_up if group.is_shared else _stopped_members
+    for cause in (_no_leader, _rebalance, _no_members, _transaction, stopped, _unowned):
         if (reason := cause(group, watch)) is not None:
             return clean(reason)
     return _speed(group)
@@ -99,6 +100,21 @@ def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
     )
 
 
+def _held_up(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """Records that keep the start offsets of a share group from moving."""
+    from kcluster.observe.shares import full_text, repeated_text  # noqa: PLC0415 - few have any
+
+    states, course = group.in_flight.values(), group.course
+    owners = group.owners()
+    stuck = [tp for tp in sorted(owners) if course.samples and course.is_stuck(tp)]
+    if text := "; ".join(filter(None, (repeated_text(states), full_text(states)))):
+        return text
+    if not stuck:
+        return None
+    seconds = (course.samples[-1].at_ms - course.samples[0].at_ms) // 1000
+    return f"the first unfinished record of {names(stuck)} was not accepted for {seconds} s"
+
+
 def _unowned(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Partitions with lag that no member reads, for example after a change of the subscription."""
     owners = group.owners()
@@ -122,7 +138,9 @@ def _speed(group: WatchedGroup) -> str:
         return rates
     working = sum(1 for each in group.members if each.partitions)
     partitions = sum(len(each.partitions) for each in group.members)
-    if working < partitions:
+    if group.is_shared:
+        advice = "more members can help, also more than there are partitions"
+    elif working < partitions:
         advice = f"more members can help: {counted(working, 'member')} for {partitions} partitions"
     else:
         advice = "more members cannot help: each partition has one"

@@ -18,7 +18,7 @@ from kcluster.tui.log_history import NOTHING, LogHistory, log_history
 from kcluster.tui.segment_files import stored, table
 from kcluster.wire.events import ClusterEvent
 
-NOT_IN_HISTORY: Final = frozenset({"segment", "retention"})
+NOT_IN_HISTORY: Final = frozenset({"segment", "retention", "share"})
 """Types of events that change nothing in the history. A busy partition has many of them."""
 
 READING_SHARE: Final = 20

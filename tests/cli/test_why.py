@@ -14,6 +14,7 @@ from kcluster.wire.events import to_line
 from tests.client.made_up_journal import MadeUpJournal
 from tests.observe.test_causes import history
 from tests.observe.test_rebalances import two_members
+from tests.observe.test_shares import poisoned
 
 
 def test_a_crash_is_named_although_its_elections_are_gone(
@@ -23,15 +24,15 @@ def test_a_crash_is_named_although_its_elections_are_gone(
     journal.killed(100, 3)
     journal.missing(90_000)
     journal.coordinator(9_000, t.IsrExpanded("orders", 0, [1, 2], [1, 2, 3]))
-    why._print(history(journal), 0, why.WhyFormat.TABLE)
+    why._print(history(journal), [], 0, why.WhyFormat.TABLE)
     state, end, note, _ = capsys.readouterr().out.splitlines()
     assert state == "orders-0: the stored events do not name its leader, ISR {1,2,3}"
     assert end.endswith("  broker 3 ended: SIGKILL by kill-broker")
     assert note.endswith("; earlier changes are not known")
 
 
-def test_a_group_of_a_stopped_cluster_is_explained_and_near_misses_are_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def stopped_cluster(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, journal: MadeUpJournal
 ) -> None:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     monkeypatch.delenv("KCLUSTER_CLUSTER", raising=False)
@@ -40,8 +41,14 @@ def test_a_group_of_a_stopped_cluster_is_explained_and_near_misses_are_named(
     workdir.save()
     workdir.release()
     (tmp_path / "dev/logs").mkdir(exist_ok=True)
-    lines = b"".join(to_line(event, 1) for event in two_members().journal.events)
+    lines = b"".join(to_line(event, 1) for event in journal.events)
     (tmp_path / "dev/logs/events.jsonl").write_bytes(lines)
+
+
+def test_a_group_of_a_stopped_cluster_is_explained_and_near_misses_are_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    stopped_cluster(tmp_path, monkeypatch, two_members().journal)
 
     def run(*words: str) -> tuple[int, str]:
         return main.run(["why", *words]), "".join(capsys.readouterr())
@@ -55,3 +62,21 @@ def test_a_group_of_a_stopped_cluster_is_explained_and_near_misses_are_named(
     code, text = run("g")
     assert code == 2
     assert text.endswith("why group:g -c dev\n")
+
+
+@pytest.mark.parametrize("subject", ["group:jobs", "orders-0"])
+def test_an_archived_record_is_named_for_its_group_and_its_partition(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    subject: str,
+) -> None:
+    stopped_cluster(tmp_path, monkeypatch, poisoned())
+    (tmp_path / "dev/broker-1/orders-0").mkdir(parents=True)
+    assert main.run(["why", subject]) == 0
+    assert "offset 7 in group jobs: archived after delivery 3 of 3" in capsys.readouterr().out
+    main.run(["why", subject, "-o", "json"])
+    worst, _ = json.loads(capsys.readouterr().out)["returned"]
+    assert (worst["first_offset"], len(worst["deliveries"])) == (7, 3)
+    main.run(["why", subject, "--since", "1h"])
+    assert "offset 7" not in capsys.readouterr().out

@@ -39,6 +39,7 @@ from kcluster.wire.messages import (
     list_partition_reassignments,
     list_transactions,
     metadata,
+    share_group_describe,
 )
 
 BOOTSTRAP = -1
@@ -383,6 +384,19 @@ class MadeUpKafka:
                 for name, g in own
             ]
         )
+
+    def _sharegroupdescribe(self, broker: int, request: Any) -> Any:
+        def answer(name: str) -> Any:
+            members = [
+                share_group_describe.Member(member_id=id, client_id=id, client_host="/host")
+                for id in self.groups[name].members
+            ]
+            return share_group_describe.DescribedGroup(
+                group_id=name, group_state=self.groups[name].state, members=members
+            )
+
+        groups = [answer(name) for name in request.group_ids]
+        return share_group_describe.ShareGroupDescribeResponse(groups=groups)
 
     def _describegroups(self, broker: int, request: Any) -> Any:
         def answer(name: str) -> Any:

@@ -324,6 +324,16 @@ def test_a_rebalance_names_members_and_partitions(type: str) -> None:
     ]
 
 
+def test_members_of_a_share_group_join_and_no_partition_moves() -> None:
+    kafka = MadeUpKafka()
+    group = kafka.groups["jobs"] = Group({"a": [0]}, type="share")
+    watch = kafka.watch()
+    kafka.run(watch, 3)
+    group.members["b"] = [0]
+    [event] = kafka.run(watch, 5).events
+    assert event.text == "jobs is stable with 2 members: b@host joined"
+
+
 def test_of_many_groups_few_are_described_and_changed_ones_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

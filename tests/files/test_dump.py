@@ -22,7 +22,7 @@ from kcluster.files.dump import NAMES, Fact, dump, kind_of
 from kcluster.files.dump_log import Flaw, Remark
 from kcluster.files.segments import partitions_of, read_segments
 from kcluster.model import TopicPartition
-from kcluster.wire import transaction_records
+from kcluster.wire import share_state_records, transaction_records
 from kcluster.wire.compression import Compression
 from kcluster.wire.group_records import OffsetCommitKey, OffsetCommitValue, encode_key, encode_value
 from kcluster.wire.records import HEADER, Record, build_batch, crc_of
@@ -227,6 +227,23 @@ def test_the_states_of_transactions_are_decoded(tmp_path: Path) -> None:
     assert ongoing["value"]["producer_id"] == 7
     assert (tombstone["transactional_id"], tombstone["value"]) == ("billing", None)
     assert "problem" in of_no_state and "problem" in damaged
+
+
+def test_the_states_of_share_groups_are_decoded(tmp_path: Path) -> None:
+    stored, place = share_state_records, tmp_path / "__share_group_state-3"
+    place.mkdir()
+    key = stored.encode_key(stored.ShareSnapshotKey(group_id="jobs"))
+    ranges = [stored.StateBatch(first_offset=7, last_offset=7, delivery_state=4, delivery_count=5)]
+    value = stored.encode_value(stored.ShareSnapshotValue(start_offset=6, state_batches=ranges))
+    (place / file_name(0, LOG)).write_bytes(
+        build_batch([Record(each, key) for each in (value, None, b"\0\0!")], base_offset=0)
+    )
+    [batch], _, _ = dumped(place / file_name(0, LOG), with_records=True)
+    snapshot, tombstone, damaged = batch.records
+    assert snapshot["key"] == {"group_id": "jobs", "topic_id": "A" * 22, "partition": 0}
+    assert snapshot["value"]["state_batches"][0]["delivery_state"] == "archived"
+    assert tombstone["value"] is None
+    assert "problem" in damaged
 
 
 # --- the other files ------------------------------------------------------------------------

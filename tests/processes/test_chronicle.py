@@ -74,7 +74,7 @@ def test_an_election_without_a_result_shows_no_leader() -> None:
 
 
 def test_each_trace_has_an_event_type_and_a_text() -> None:
-    examples = {list[int]: [1], str: "x", int: 1}
+    examples = {bool: True, list[int]: [1], str: "x", int: 1}
     for kind in get_args(t.AnyTrace):
         types = get_type_hints(kind)
         described = describe(kind(*(examples[types[name]] for name in kind.__struct_fields__)))

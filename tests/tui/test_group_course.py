@@ -149,3 +149,11 @@ def test_samples_without_a_change_share_their_offsets() -> None:
         found.add(second * 1000, {tp: 5}, {tp: 7}, {})
     assert len({id(each.committed) for each in found.samples}) == 1
     assert (found.lag, found.read_per_s, len(found.samples)) == (2, 0, 10)
+
+
+def test_a_share_group_reads_although_its_start_offset_stands_still() -> None:
+    """One record holds the start offset, and the log start has passed records that are accepted."""
+    course, tp = Course(), TopicPartition("orders", 0)
+    for second in range(11):
+        course.add(1000 * second, {tp: 0}, {tp: 1000}, {tp: 50}, {tp: 900 - 10 * second})
+    assert (course.lag, course.read_per_s, course.deleted) == (800, 10, {})

@@ -22,6 +22,8 @@ from kcluster.tui.page import Page
 from kcluster.tui.pages.group import OneGroup
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.symbols import ASCII
+from kcluster.wire.monitoring import ShareRange
+from tests.observe.test_shares import HELD, state
 from tests.tui import examples, group_examples
 from tests.tui.picturing import text_of
 from tests.tui.test_pictures import assert_golden
@@ -59,6 +61,24 @@ def test_the_pictures_of_the_groups(size: tuple[int, int], name: str, keys: Sequ
     lines = shown(size, keys).splitlines(keepends=True)
     page = "".join(lines[BROKERS_LINE + 1 : -1])
     assert_golden("{}-{}x{}".format(name, *size), page)
+
+
+def test_the_page_of_a_share_group_shows_who_holds_which_records() -> None:
+    orders = group_examples.partitions("orders", 1)
+    members = [
+        msgspec.structs.replace(group_examples.member(1, orders, client="worker"), member=id)
+        for id in (HELD.member_id, "member-654321")
+    ]
+    jobs = group_examples.group("jobs", members, type="share")
+    watch = group_examples.watched(group_examples.Reading(jobs), seconds=1)
+    ranges = HELD, ShareRange(8, 40, "acknowledged", 1), ShareRange(41, 49, "available", 1)
+    found = Found(
+        2_000, None, {"jobs": {orders[0]: 7}}, [jobs], {"jobs": {orders[0]: 10}},
+        {"jobs": {orders[0]: state(*ranges)}},
+    )  # fmt: skip
+    watch.take(found, group_examples.snapshot({orders[0]: 50}))
+    lines = shown((80, 24), ["enter", "down", "down"], watch).splitlines(keepends=True)
+    assert_golden("share-group-80x24", "".join(lines[BROKERS_LINE + 1 : -1]))
 
 
 def test_groups_are_found_by_state_and_topic() -> None:

@@ -1,4 +1,7 @@
-"""One consumer group: its members and their partitions, the lag of each, and its rebalances."""
+"""One group: its members and their partitions, the lag of each, and its rebalances.
+
+A share group also has its records in flight, and those that have come back.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +37,8 @@ GROUP_KEYS = (
 """The keys of both pages about groups."""
 
 WHY = Key("w", "why", "w", "rebalances", "show why the group has rebalanced, each time")
+
+SHARE_HISTORY = "records that came back, and changes of members"
 
 LIST_MIN, REBALANCES_MIN = 6, 4
 """The least heights of the boxes of members and of rebalances. Without room, the second is left
@@ -73,11 +78,14 @@ class Rebalances(ScrollPage):
     name = "Rebalances"
     every_s = 1.0
 
-    def __init__(self, host: Host, rows: RebalanceRows) -> None:
+    def __init__(self, host: Host, rows: RebalanceRows, *, is_shared: bool = False) -> None:
         super().__init__(host)
         self._rows = rows
+        self._is_shared = is_shared
 
     def title(self) -> str:
+        if self._is_shared:
+            return f"{clean(self._rows.group)}: {SHARE_HISTORY}"
         return f"rebalances of {clean(self._rows.group)}, newest first"
 
     def fetch(self) -> None:
@@ -114,6 +122,10 @@ class OneGroup(ListPage[GroupRow]):
         """None when the group was deleted."""
         return self._watch.groups.get(self._name)
 
+    @property
+    def _is_shared(self) -> bool:
+        return self.group is not None and self.group.is_shared
+
     # --- data -----------------------------------------------------------------------------
 
     def fetch(self) -> Found:
@@ -132,7 +144,9 @@ class OneGroup(ListPage[GroupRow]):
     # --- rows -----------------------------------------------------------------------------
 
     def title(self) -> str:
-        return "partitions, largest lag first" if self._is_by_lag else "members and partitions"
+        if self._is_by_lag:
+            return "partitions, largest lag first"
+        return "records in flight, and members" if self._is_shared else "members and partitions"
 
     def rows(self) -> Sequence[GroupRow]:
         group = self.group
@@ -141,15 +155,19 @@ class OneGroup(ListPage[GroupRow]):
         return group_rows.by_lag(group) if self._is_by_lag else group_rows.by_member(group)
 
     def key_of(self, row: GroupRow) -> Hashable:
+        if row.records is not None or row.more:
+            return row.tp, row.records and row.records.first_offset
         return row.tp or (row.member.member if row.member is not None else None)
 
     def text_of(self, row: GroupRow) -> str:
         member = row.member
         whose = f"{name(member)} {member.host}" if member is not None else "no member"
+        if self._is_shared and member is None:
+            whose = row.records.client_id if row.records is not None else ""
         return f"{row.tp or ''} {whose}"
 
     def head(self, width: int) -> Line:
-        return group_rows.head(width, self._longest)
+        return group_rows.head(width, self._longest, is_shared=self._is_shared)
 
     def line(self, row: GroupRow, width: int) -> Line:
         assert self.group is not None
@@ -185,7 +203,7 @@ class OneGroup(ListPage[GroupRow]):
         tall = min(len(lines) + 2, max(spare, height // 3, REBALANCES_MIN))
         if not lines or height - tall < LIST_MIN:
             return []
-        title = "rebalances, newest first"
+        title = SHARE_HISTORY if self._is_shared else "rebalances, newest first"
         return box(title, lines[: tall - 2], width, tall, self.view.symbols, hint="w all")
 
     # --- keys -----------------------------------------------------------------------------
@@ -216,7 +234,7 @@ class OneGroup(ListPage[GroupRow]):
             group_actions.delete(self.host, self.group)
 
     def on_why(self) -> None:
-        self.host.open(Rebalances(self.host, self._rebalances))
+        self.host.open(Rebalances(self.host, self._rebalances, is_shared=self._is_shared))
 
     def on_order(self) -> None:
         self._is_by_lag = not self._is_by_lag

@@ -151,7 +151,7 @@ class Groups(ListPage[WatchedGroup]):
         tall = 1 if room < TALL_FROM else TALL
         lines = group_rows.summary(group, self.watch, width - 2, symbols, tall=tall)
         longest = group_rows.longest_name(group)
-        lines += [(), ((" ", ""), *group_rows.head(width - 4, longest))]
+        lines += [(), ((" ", ""), *group_rows.head(width - 4, longest, is_shared=group.is_shared))]
         rows, more = group_rows.shown(group_rows.by_member(group), room - 2 - len(lines))
         lines += [
             ((" ", ""), *group_rows.line(row, group, self.watch, width - 4, longest, symbols))

@@ -1,0 +1,150 @@
+"""The requests of Admin that only share groups have (KIP-932). Each is a generator.
+
+`group_operations` imports this module when it meets the first share group. The start offset of a
+share group in a partition takes the place of a committed offset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from kcluster.client_core import results as r
+from kcluster.client_core.admin import Ask, Operation
+from kcluster.client_core.coordination import NOT_YET
+from kcluster.client_core.coordinator_operations import (
+    FIRST_TIMEOUT_MS,
+    GROUPS,
+    at_coordinator,
+    in_parts,
+)
+from kcluster.client_core.operations import refuse
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicPartition, by_topic
+from kcluster.wire.message import Message
+from kcluster.wire.messages import alter_share_group_offsets as ao
+from kcluster.wire.messages import delete_share_group_offsets as do
+from kcluster.wire.messages import describe_share_group_offsets as so
+
+
+class Start(NamedTuple):
+    """How far a share group is in one partition."""
+
+    offset: int | None
+    """The first record that is neither accepted nor archived. None until the group has read."""
+    lag: int | None
+    """How many records are neither. None if the broker does not say it (KIP-1226)."""
+
+
+Starts = dict[TopicPartition, Start]
+
+
+def starts(group: str) -> Operation[Starts]:
+    """The start offsets and the lag of a group, in all partitions for which it has a state."""
+    response, _ = yield from at_coordinator(
+        GROUPS, group, _request([group]), lambda each: _code(each.groups[0]), is_read_only=True
+    )
+    [found] = response.groups
+    refuse(_code(found), found.error_message, f"group {group}")
+    return _starts(found)
+
+
+def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+    """The same by the group's name, with one request for many groups of a coordinator. Groups whose
+    coordinators have moved since they were listed are left out."""
+    names: dict[int, list[str]] = {}
+    for each in {each.group: each for each in listed}.values():
+        names.setdefault(each.coordinator, []).append(each.group)
+    responses = yield [
+        Ask(coordinator, _request(some), timeout_ms=FIRST_TIMEOUT_MS)
+        for coordinator, some in in_parts(names)
+    ]
+    return {
+        group.group_id: _starts(group)
+        for response in responses
+        if response is not None
+        for group in response.groups
+        if not _code(group)
+    }
+
+
+def known(found: Starts) -> dict[TopicPartition, int]:
+    """The start offsets of the partitions that have one."""
+    return {tp: each.offset for tp, each in found.items() if each.offset is not None}
+
+
+def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
+    return so.DescribeShareGroupOffsetsRequest(
+        groups=[
+            so.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in groups
+        ]
+    )
+
+
+def _code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
+    """The error of the group, or that of a partition whose share coordinator is not ready."""
+    codes = (each.error_code for topic in group.topics for each in topic.partitions)
+    return group.error_code or next((code for code in codes if code in NOT_YET), 0)
+
+
+def _starts(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
+    return {
+        TopicPartition(topic.topic_name, each.partition_index): Start(
+            each.start_offset if each.start_offset >= 0 else None,
+            each.lag if each.lag >= 0 else None,
+        )
+        for topic in group.topics
+        for each in topic.partitions
+        if not each.error_code
+    }
+
+
+def alter(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
+    """Set start offsets of a group without members. A group that does not exist is created."""
+    request = ao.AlterShareGroupOffsetsRequest(
+        group_id=group,
+        topics=[
+            ao.AlterShareGroupOffsetsRequestTopic(
+                topic_name=topic,
+                partitions=[
+                    ao.AlterShareGroupOffsetsRequestPartition(
+                        partition_index=index, start_offset=offsets[TopicPartition(topic, index)]
+                    )
+                    for index in indexes
+                ],
+            )
+            for topic, indexes in by_topic(offsets).items()
+        ],
+    )
+    response = yield from _change(group, request)
+    for topic in response.responses:
+        for each in topic.partitions:
+            tp = TopicPartition(topic.topic_name, each.partition_index)
+            refuse(each.error_code, each.error_message, str(tp))
+
+
+def delete(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
+    """Delete the state of these partitions in a group without members. Kafka's request deletes
+    whole topics, so this raises ApiError unless all partitions of each topic are named."""
+    wanted = set(partitions)
+    topics = by_topic(wanted)
+    present = yield from starts(group)
+    if others := [tp for tp in present if tp.topic in topics and tp not in wanted]:
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST,
+            f"the offsets of share group {group} can be deleted only for whole topics, and "
+            f"{min(others)} is not named",
+        )
+    request = do.DeleteShareGroupOffsetsRequest(
+        group_id=group,
+        topics=[do.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics],
+    )
+    response = yield from _change(group, request)
+    for topic in response.responses:
+        refuse(topic.error_code, topic.error_message, f"topic {topic.topic_name}")
+
+
+def _change(group: str, request: Message) -> Operation[Any]:
+    response, _ = yield from at_coordinator(GROUPS, group, request, lambda each: each.error_code)
+    refuse(response.error_code, response.error_message, f"group {group}")
+    return response

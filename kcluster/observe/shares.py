@@ -1,0 +1,91 @@
+"""The records that share groups have in flight in a running cluster, and who holds them.
+
+Kafka's protocol has no request for this, so only a cluster of this machine can be asked.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from kcluster.core.rebalance_texts import offsets_text, span_text
+from kcluster.model import COORDINATOR, TopicPartition, member_name
+from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.wire.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
+
+ACQUIRED: Final = "acquired"
+AVAILABLE: Final = "available"
+
+InFlight = dict[TopicPartition, SharePartitionState]
+
+
+def in_flight(
+    control: ControlClient, servers: BusClient, group: str | None = None
+) -> dict[str, InFlight]:
+    """The state of each partition of this group, or of all, by the name of the group.
+
+    What a broker does not answer in time is left out. Raises UsageError when the supervisor does
+    not answer."""
+    running = [s for s in control.states() if s.id != COORDINATOR and s.state == "running"]
+    answers = servers.ask(running, lambda number: DescribeShares(number, group))
+    return newest(
+        state
+        for answer, _ in answers.values()
+        if isinstance(answer, Shares)
+        for state in answer.partitions
+    )
+
+
+def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
+    """One state of each partition: that of its leader, which alone knows the locks, or else the
+    stored one. Of two leaders, one is deposed, and its start offset cannot be the higher one."""
+    found: dict[str, InFlight] = {}
+    for each in sorted(states, key=lambda s: (s.topic, s.partition, s.is_live, s.start_offset)):
+        found.setdefault(each.group, {})[TopicPartition(each.topic, each.partition)] = each
+    return found
+
+
+def count(ranges: Iterable[ShareRange]) -> int:
+    """The number of offsets in these ranges."""
+    return sum(each.last_offset - each.first_offset + 1 for each in ranges)
+
+
+def unfinished(state: SharePartitionState) -> list[ShareRange]:
+    """The ranges that are neither accepted nor archived."""
+    return [each for each in state.ranges if each.state in (ACQUIRED, AVAILABLE)]
+
+
+def holder(held: ShareRange) -> str:
+    """The name of the member that holds the lock; empty if there is no lock."""
+    return member_name(held.member_id, held.client_id, None)
+
+
+def repeated_text(states: Iterable[SharePartitionState]) -> str:
+    """A sentence about the unfinished records that have come back most often; empty if none has."""
+    found = [
+        (each.delivery_count - (each.state == ACQUIRED), state, each)
+        for state in states
+        for each in unfinished(state)
+    ]
+    if not any(returns for returns, _, _ in found):
+        return ""
+    _, state, worst = max(found, key=lambda item: item[0])
+    what = f"{state.topic}-{state.partition} {offsets_text(worst.first_offset, worst.last_offset)}"
+    count_text = f"{worst.delivery_count} of {state.delivery_limit}"
+    if worst.state == ACQUIRED:
+        lock = f"whose lock ends in {span_text(worst.lock_left_ms)}"
+        return f"{what}: delivery {count_text} is with {holder(worst)}, {lock}"
+    return f"{what}: not accepted in delivery {count_text}, and waiting for the next one"
+
+
+def full_text(states: Iterable[SharePartitionState]) -> str:
+    """A sentence about a partition that has as many records in flight as it may; empty if none
+    has."""
+    for state in states:
+        if count(state.ranges) >= state.lock_limit:
+            return (
+                f"{state.topic}-{state.partition} has reached its limit of {state.lock_limit:,}"
+                " records in flight (share.partition.max.record.locks): later records wait until"
+                f" offset {state.start_offset} is accepted or archived"
+            )
+    return ""

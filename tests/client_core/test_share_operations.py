@@ -1,0 +1,114 @@
+"""The operations of Admin on groups also work for share groups."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from kcluster.client_core import group_operations as ops
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicPartition
+from kcluster.wire.messages import alter_share_group_offsets as ao
+from kcluster.wire.messages import consumer_group_describe as cd
+from kcluster.wire.messages import delete_share_group_offsets as do
+from kcluster.wire.messages import describe_share_group_offsets as so
+from kcluster.wire.messages import offset_commit as oc
+from kcluster.wire.messages import offset_delete as od
+from kcluster.wire.messages import offset_fetch as of
+from kcluster.wire.messages import share_group_describe as sd
+from tests.client_core.test_admin import run
+from tests.client_core.test_group_operations import ORDERS_0, Coordinated
+
+ORDERS_1 = TopicPartition("orders", 1)
+
+
+class Shared(Coordinated):
+    """Also has the share group `jobs`. Of the three records of orders-0, it has accepted all but
+    the second. It has not read orders-1 yet. Requests for consumer groups are answered as by
+    Kafka."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.types["jobs"] = "share"
+        self.starts = {0: 1, 1: -1}
+        self.loading = 0
+        """How many requests find that the share coordinator is not ready."""
+
+    def _ShareGroupDescribeRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        own = cd.Assignment(
+            topic_partitions=[cd.TopicPartitions(topic_name="orders", partitions=[0])]
+        )
+        members = [sd.Member(member_id=id, assignment=own) for id in ("a", "b")]
+        group = sd.DescribedGroup(group_id="jobs", group_state="Stable", members=members)
+        return sd.ShareGroupDescribeResponse(groups=[group])
+
+    def _DescribeShareGroupOffsetsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if self.loading > 0 else 0
+        self.loading -= 1
+        partitions = [
+            so.DescribeShareGroupOffsetsResponsePartition(
+                partition_index=index, start_offset=at, lag=min(at, 1), error_code=code
+            )
+            for index, at in self.starts.items()
+        ]
+        topic = so.DescribeShareGroupOffsetsResponseTopic(
+            topic_name="orders", partitions=partitions
+        )
+        return so.DescribeShareGroupOffsetsResponse(
+            groups=[so.DescribeShareGroupOffsetsResponseGroup(group_id="jobs", topics=[topic])]
+        )
+
+    def _AlterShareGroupOffsetsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        self.starts |= {p.partition_index: p.start_offset for p in request.topics[0].partitions}
+        return ao.AlterShareGroupOffsetsResponse()
+
+    def _DeleteShareGroupOffsetsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        self.starts = {}
+        return do.DeleteShareGroupOffsetsResponse()
+
+    def _OffsetFetchRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        if request.groups[0].group_id == "jobs":
+            return of.OffsetFetchResponse(groups=[of.OffsetFetchResponseGroup(group_id="jobs")])
+        return super()._OffsetFetchRequest(broker, request)
+
+    def _OffsetCommitRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        refused = oc.OffsetCommitResponsePartition(error_code=ErrorCode.GROUP_ID_NOT_FOUND)
+        topic = oc.OffsetCommitResponseTopic(name="orders", partitions=[refused])
+        return oc.OffsetCommitResponse(topics=[topic])
+
+    def _OffsetDeleteRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        return od.OffsetDeleteResponse(error_code=ErrorCode.GROUP_ID_NOT_FOUND)
+
+
+@pytest.mark.parametrize("loading", [0, 3])
+def test_a_share_group_is_described_with_the_lag_that_its_broker_counts(loading: int) -> None:
+    cluster = Shared()
+    cluster.loading = loading
+    classic, jobs, _ = run(cluster, ops.describe_groups())
+    assert (classic.type, jobs.type) == ("classic", "share")
+    assert [each.partitions for each in jobs.members] == [[ORDERS_0], [ORDERS_0]]
+    assert [(each.committed, each.lag) for each in jobs.partitions] == [(1, 1), (None, None)]
+
+
+def test_start_offsets_are_read_and_set_like_committed_ones() -> None:
+    cluster = Shared()
+    assert run(cluster, ops.committed("jobs")) == {ORDERS_0: 1}
+    run(cluster, ops.commit("jobs", {ORDERS_1: 0}))
+    assert run(cluster, ops.committed("jobs", [ORDERS_1])) == {ORDERS_1: 0}
+
+
+def test_a_commit_for_a_consumer_group_does_not_move_a_share_group() -> None:
+    cluster = Shared()
+    with pytest.raises(ApiError, match="GROUP_ID_NOT_FOUND"):
+        run(cluster, ops.commit("jobs", {ORDERS_0: 3}, share=False))
+    assert cluster.starts[0] == 1
+
+
+def test_no_more_offsets_are_deleted_than_were_named() -> None:
+    cluster = Shared()
+    with pytest.raises(ApiError, match="orders-1 is not named"):
+        run(cluster, ops.delete_offsets("jobs", [ORDERS_0]))
+    assert cluster.starts
+    run(cluster, ops.delete_offsets("jobs", iter([ORDERS_0, ORDERS_1])))
+    assert not cluster.starts

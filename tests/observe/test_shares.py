@@ -1,0 +1,77 @@
+"""What is said about the records of share groups: those in flight, and those that came back."""
+
+from __future__ import annotations
+
+from kcluster.core import traces as t
+from kcluster.model import TopicPartition
+from kcluster.observe import shares
+from kcluster.observe.rebalances import explain_group, lines_of
+from kcluster.observe.returns import returned_lines, returned_records
+from kcluster.wire.monitoring import SharePartitionState, ShareRange
+from tests.client.made_up_journal import MadeUpJournal, clock
+
+HELD = ShareRange(7, 7, "acquired", 3, "member-123456", "worker", 12_000)
+
+
+def state(*ranges: ShareRange, start: int = 7, is_live: bool = True) -> SharePartitionState:
+    return SharePartitionState("jobs", "orders", 0, start, list(ranges), 5, 100, is_live)
+
+
+def returned(first: int, last: int, count: int, cause: str, member: str = "a") -> t.Trace:
+    is_archived = count == 3 or cause == t.Returned.REJECTED
+    return t.RecordsReturned("orders", 0, "jobs", first, last, count, 3, member, cause, is_archived)
+
+
+def poisoned() -> MadeUpJournal:
+    """Offset 7 is not accepted in three deliveries, and offset 20 is rejected."""
+    journal = MadeUpJournal()
+    journal.by(1, 1, t.ShareGroupChanged("jobs", 1, 1, "a", t.MemberChange.JOINED))
+    journal.by(2, 1, returned(0, 9, 1, t.Returned.SESSION_ENDED))
+    journal.by(3, 1, returned(7, 9, 2, t.Returned.LOCK_EXPIRED, "b\x1b"))
+    journal.by(4, 1, returned(7, 7, 3, t.Returned.RELEASED))
+    journal.by(5, 1, returned(20, 20, 1, t.Returned.REJECTED))
+    return journal
+
+
+def test_the_deliveries_of_a_record_are_followed_through_shrinking_ranges() -> None:
+    history = explain_group(poisoned().events, "jobs", clock)
+    assert [line.text for line in lines_of(history.entries[0])] == ["epoch 1, 1 member: a joined"]
+    assert [text for _, _, text in returned_lines(history.returned)] == [
+        "orders-0 offset 7 in group jobs: archived after delivery 3 of 3",
+        "delivery 1: a closed or lost its connection",
+        r"delivery 2: the lock of b\x1b expired",
+        "delivery 3: released by a",
+        "orders-0 offset 20 in group jobs: archived after delivery 1 of 3",
+        "delivery 1: rejected by a",
+    ]
+
+
+def test_deliveries_before_a_reset_are_not_counted() -> None:
+    journal = poisoned()
+    journal.by(6, 1, *(returned(7, 7, count, t.Returned.RELEASED) for count in (1, 2)))
+    counts = [[one.count for one in each.deliveries] for each in returned_records(journal.events)]
+    assert counts == [[1, 2, 3], [1, 2], [1]]
+
+
+def test_of_many_ranges_the_rest_is_counted() -> None:
+    journal = MadeUpJournal()
+    journal.by(1, 1, *(returned(at, at, 1, t.Returned.RELEASED) for at in range(25)))
+    *_, (_, _, last) = returned_lines(returned_records(journal.events))
+    assert last.startswith("and 15 more ranges")
+
+
+def test_the_state_of_the_newest_leader_counts() -> None:
+    leader = state(HELD)
+    found = shares.newest([leader, state(start=2), state(is_live=False)])
+    assert found == {"jobs": {TopicPartition("orders", 0): leader}}
+
+
+def test_only_a_record_that_has_come_back_is_named() -> None:
+    first = ShareRange(8, 50, "acquired", 1, "member-123456", "worker", 900)
+    archived = ShareRange(51, 106, "archived", 5)
+    assert not shares.repeated_text([state(first, archived)])
+    assert not shares.full_text([state(first, archived)])
+    assert shares.repeated_text([state(HELD, first, archived)]) == (
+        "orders-0 offset 7: delivery 3 of 5 is with worker …123456, whose lock ends in 12.0 s"
+    )
+    assert "until offset 7 is accepted" in shares.full_text([state(HELD, first, archived)])
