@@ -55,6 +55,8 @@ class Limits(msgspec.Struct, frozen=True):
     ordinary_objects: int = 100
     """A request is large if it has this many more array elements and tagged fields than it takes to
     name all topics and partitions of the cluster. Large requests are processed one at a time."""
+    acknowledgement_objects: int = 1_000
+    """ShareFetch and ShareAcknowledge may have this many more without being large."""
     decode_objects: int = 200_000
     """Array elements and tagged fields of any message that is decoded."""
     unpacked_batch_bytes: int = 32 << 20
@@ -83,6 +85,10 @@ class Limits(msgspec.Struct, frozen=True):
     this."""
     transactional_ids_per_shard: int = 20_000
     """Transactional ids in one partition of `__transaction_state`."""
+    share_states_per_shard: int = 200_000
+    """Share-partitions in one partition of `__share_group_state`."""
+    share_session_partitions: int = 200_000
+    """Partitions in all share sessions of one broker."""
     unverified_requests: int = 2_000
     """Produce requests of transactions that wait for the answer of transaction coordinators."""
     unverified_bytes: int = 64 << 20

@@ -50,6 +50,19 @@ class Waiter:
         raise NotImplementedError
 
 
+class Later(Waiter):
+    """Calls a function at its deadline."""
+
+    __slots__ = ("_then",)
+
+    def __init__(self, then: Callable[[Turn], None]) -> None:
+        self.due_ms = 0
+        self._then = then
+
+    def expire(self, turn: Turn) -> None:
+        self._then(turn)
+
+
 class Deadlines:
     """All waiters of one kind, by deadline."""
 

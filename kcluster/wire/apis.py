@@ -29,6 +29,8 @@ ADD_PARTITIONS_TO_TXN: Final = 24
 SASL_AUTHENTICATE: Final = 36
 ELECT_LEADERS: Final = 43
 ALTER_PARTITION_REASSIGNMENTS: Final = 45
+SHARE_FETCH: Final = 78
+SHARE_ACKNOWLEDGE: Final = 79
 
 
 class Api(msgspec.Struct, frozen=True):

@@ -236,7 +236,9 @@ class _Decoding:
         least = least_size(kind, self.version, self.flexible)
         with source.block(f"if {count} >= 0:"):
             source.line(f"if {count} * {least} > end - p: refuse('{path}', {count})")
-            source.line(f"budget -= {count}")
+            # Eight single bytes count as one element: a ShareFetch may have one for each record.
+            is_bytes = isinstance(kind, WireType) and kind.name == "int8"
+            source.line(f"budget -= {count} + 7 >> 3" if is_bytes else f"budget -= {count}")
             source.line(f"if budget < 0: refuse_budget('{path}', budget)")
             if isinstance(kind, WireType) and kind.code and kind.name != "uuid":
                 layouts = f"layouts_{kind.code}"

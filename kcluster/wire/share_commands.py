@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from kcluster.model import TopicId
 from kcluster.wire.share_state_records import ShareSnapshotValue
 
 
@@ -20,7 +21,7 @@ class ShareKey(NamedTuple):
     """A share-partition: one partition as one share group reads it."""
 
     group: str
-    topic_id: bytes
+    topic_id: TopicId
     partition: int
 
 

@@ -18,6 +18,7 @@ only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
     apis/, parts                         one file for each API, and what they all may use
     transactional_produce, transactional_requests, verification
                                          requests of transactional producers
+    shares/                              gives records to the members of share groups
     groups, transactions, coordinator_topic
                                          coordinators that keep their state in a topic
     forwards, leadership, addresses, combined_answer, delayed_answers, permitted_operations,

@@ -74,7 +74,7 @@ from kcluster.core.turn import (
 )
 from kcluster.core.watchers import WatchersDue
 from kcluster.errors import errno_name
-from kcluster.model import COORDINATOR, SUPERVISOR, TopicPartition
+from kcluster.model import COORDINATOR, SHARE_STATE_TOPIC, SUPERVISOR, TopicPartition
 from kcluster.wire import bus, cleanup, clock_moves, monitoring, sealing
 from kcluster.wire.faults import SetFaults
 from kcluster.wire.request_fault import RequestFault
@@ -143,7 +143,7 @@ class BrokerCore:
         bus_requests = BusRequests(known, self.members, deadlines)
         producer_ids = ProducerIds(known, deadlines)
         self.connections = Connections(files)
-        self.groups = Groups(known, unsettled, forwards, random)
+        self.groups = Groups(known, unsettled, forwards, random, lambda: self.parts.shares)
         self.transactions = Transactions(
             known, unsettled, forwards, deadlines, producer_ids, bus_requests
         )
@@ -224,6 +224,9 @@ class BrokerCore:
             bus.HereIAm: self._is_here,
             bus.KafkaRequest: self.admission.received,
             bus.KafkaResponse: self.parts.bus_requests.answered,
+            bus.ShareRequest: self._share_commands,
+            bus.ShareResponse: self.parts.bus_requests.answered,
+            monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
             monitoring.DescribeImage: self.status.describe_image,
@@ -414,6 +417,20 @@ class BrokerCore:
         connection = self.connections.disconnected(event.connection)
         if connection is not None:
             self.admission.disconnected(connection)
+        if self.parts.used_shares is not None:
+            self.parts.used_shares.disconnected(event.connection, turn)
+
+    # --- share groups ---------------------------------------------------------------------
+
+    def _share_commands(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
+        self.parts.shares.states.received(message, received, turn)
+
+    def _describe_shares(
+        self, message: monitoring.DescribeShares, received: Received, turn: Turn
+    ) -> None:
+        shares = self.parts.used_shares
+        described = [] if shares is None else shares.describe(message.group, turn)
+        turn.send(received.source, monitoring.Shares(message.request, described))
 
     # --- membership -----------------------------------------------------------------------
 
@@ -520,6 +537,8 @@ class BrokerCore:
         """Begin or end to coordinate the ids of this partition, if it belongs to a coordinator."""
         self.groups.role_changed(replica, turn)
         self.transactions.role_changed(replica, turn)
+        if self.parts.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
+            self.parts.shares.role_changed(replica, turn)
 
     def _acknowledged(self, message: bus.Ack, received: Received, turn: Turn) -> None:
         for replica in self.outgoing.acknowledged(

@@ -1,15 +1,16 @@
-"""Sends requests of Kafka's protocol to other brokers, over ZeroMQ.
+"""Sends requests to other brokers, over ZeroMQ.
 
     BusRequests.send --KafkaRequest--> Admission --> handler of the API
               done <-----KafkaResponse-------------------- answer
 
 The transaction coordinator sends WriteTxnMarkers in this way to the leaders of partitions. A broker
-also sends such requests to itself, so there is one way for all leaders.
+also sends such requests to itself, so there is one way for all leaders. Commands for the
+share coordinator have a message of their own, and wait for their response in the same way.
 
 Messages may be lost, so a request without a response ends after `RESPONSE_MS`, or when the broker's
 process has ended. The sender may then repeat it. When it has got a response, no earlier request may
 have an effect any more: a late marker would end the next transaction of the same producer. So a
-broker serves the requests of another one at once and in order, or never.
+broker serves the Kafka requests of another one at once and in order, or never.
 """
 
 from __future__ import annotations
@@ -33,24 +34,24 @@ RESPONSE_MS: Final = 3_000
 
 OnResponse = Callable[[Turn, Any], None]
 """(turn, response). The response is None when none has arrived."""
+OnPayload = Callable[[Turn, memoryview | None], None]
+"""The same, with the bytes of the response."""
 
 
 class Unanswered(Waiter):
-    __slots__ = ("broker_id", "correlation", "done", "request", "requests")
+    __slots__ = ("broker_id", "correlation", "done", "requests")
 
     def __init__(
         self,
         requests: BusRequests,
         correlation: int,
         broker_id: int,
-        request: Message,
-        done: OnResponse,
+        done: OnPayload,
     ) -> None:
         self.due_ms = 0
         self.requests = requests
         self.correlation = correlation
         self.broker_id = broker_id
-        self.request = request
         self.done = done
 
     def expire(self, turn: Turn) -> None:
@@ -69,34 +70,54 @@ class BusRequests:
     def send(self, turn: Turn, broker_id: int, request: Message, done: OnResponse) -> None:
         """Send a request to a broker, in the highest version. `done` is called once, in a later
         turn."""
+        api = api_of(request)
+        version = api.versions.high
+
+        def decoded(later: Turn, frame: memoryview | None) -> None:
+            if frame is None:
+                done(later, None)
+            else:
+                _, position = parse_response_header(frame, api.key, version)
+                done(later, decode(api.response, frame, version, position))
+
+        number, correlation = self._wait(turn, broker_id, decoded)
+        parts = request_frame(request, version, correlation, None)
+        turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
+
+    def send_commands(self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload) -> None:
+        """Like `send`, for the encoded commands of `wire/share_commands.py`."""
+        _, correlation = self._wait(turn, broker_id, done)
+        turn.send(broker_id, bus.ShareRequest(correlation), [commands])
+
+    def _wait(self, turn: Turn, broker_id: int, done: OnPayload) -> tuple[int, int]:
+        """Wait for the response to the next request. Returns its number and correlation id."""
         number = self._next_number
         self._next_number += 1
         # Correlation ids have 32 bits, with a sign. A late response to the previous incarnation
         # must not be taken for one to this incarnation.
         correlation = (self._known.incarnation & 0x7FF) << 20 | number & 0xFFFFF
-        waiting = Unanswered(self, correlation, broker_id, request, done)
-        self._unanswered[correlation] = waiting
+        waiting = self._unanswered[correlation] = Unanswered(self, correlation, broker_id, done)
         wait_ms = 1 if self._members.is_dead(broker_id) else RESPONSE_MS
         self._deadlines.add(turn, wait_ms, waiting)
-        parts = request_frame(request, api_of(request).versions.high, correlation, None)
-        turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
+        return number, correlation
 
-    def answered(self, message: bus.KafkaResponse, received: Received, turn: Turn) -> None:
-        frame = memoryview(received.payload[0])
-        [correlation] = SIZE.unpack_from(frame)
+    def answered(
+        self, message: bus.KafkaResponse | bus.ShareResponse, received: Received, turn: Turn
+    ) -> None:
+        payload = memoryview(received.payload[0])
+        if isinstance(message, bus.ShareResponse):
+            correlation = message.correlation
+        else:
+            [correlation] = SIZE.unpack_from(payload)
         waiting = self._unanswered.get(correlation)
-        if waiting is None or waiting.broker_id != received.source:
-            return
-        api = api_of(waiting.request)
-        version = api.versions.high
-        _, position = parse_response_header(frame, api.key, version)
-        self.ended(turn, waiting, decode(api.response, frame, version, position))
+        if waiting is not None and waiting.broker_id == received.source:
+            self.ended(turn, waiting, payload)
 
     def broker_died(self, broker_id: int, turn: Turn) -> None:
         for waiting in [each for each in self._unanswered.values() if each.broker_id == broker_id]:
             self.ended(turn, waiting, None)
 
-    def ended(self, turn: Turn, waiting: Unanswered, response: Message | None) -> None:
+    def ended(self, turn: Turn, waiting: Unanswered, response: memoryview | None) -> None:
         self._deadlines.remove(waiting)
         del self._unanswered[waiting.correlation]
         waiting.done(turn, response)

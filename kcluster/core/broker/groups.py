@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.unsettled import Unsettled
     from kcluster.core.coordinators.groups.settings import GroupSettings
     from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.coordinators.groups.share import table as share_table
+    from kcluster.core.coordinators.groups.share.group import ShareGroup
     from kcluster.core.coordinators.groups.table import AnyGroup
     from kcluster.core.coordinators.shard import ShardLog
 
@@ -38,10 +40,17 @@ Answer = Callable[[Turn, R], None]
 
 class Groups(CoordinatorTopic["GroupShard"]):
     def __init__(
-        self, known: Known, unsettled: Unsettled, forwards: Forwards, random: Random
+        self,
+        known: Known,
+        unsettled: Unsettled,
+        forwards: Forwards,
+        random: Random,
+        shares: Callable[[], share_table.Broker],
     ) -> None:
+        """`shares` is called when the first share group is needed."""
         super().__init__(known, unsettled, forwards, OFFSETS_TOPIC)
         self._random = random
+        self._shares = shares
         self.sessions = Sessions()
         self._topic_names: set[str] = set()
         """All topics at the last change. A different set means that patterns of subscriptions may
@@ -51,7 +60,12 @@ class Groups(CoordinatorTopic["GroupShard"]):
         from kcluster.core.coordinators.groups.shard import GroupShard  # noqa: PLC0415 - see above
 
         return GroupShard(
-            log, self.sessions, self._random, self._settings(), lambda: self._known.image
+            log,
+            self.sessions,
+            self._random,
+            self._settings(),
+            lambda: self._known.image,
+            self._shares,
         )
 
     def creatable(self) -> CreatableTopic:
@@ -62,7 +76,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
             segment_bytes=settings.text("offsets.topic.segment.bytes"),
         )
 
-    def all_groups(self) -> Iterator[AnyGroup]:
+    def all_groups(self) -> Iterator[AnyGroup | ShareGroup]:
         """Raises ApiError with COORDINATOR_LOAD_IN_PROGRESS while a shard is being loaded, because
         the list would be incomplete."""
         for _, shard in sorted(self.shards.items()):
@@ -70,6 +84,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
             for _, group in sorted(shard.groups.items()):
                 if not group.is_unused:
                     yield group
+            if shard.shares is not None:
+                yield from (group for _, group in sorted(shard.shares.groups.items()))
 
     # --- requests -------------------------------------------------------------------------
 

@@ -109,6 +109,8 @@ class MetadataUpdates:
             }
         if of_brokers or is_whole or any(kind == GROUP_RESOURCE for kind, _ in changes.configs):
             parts.groups.settings_changed()
+            if parts.used_shares is not None:
+                parts.used_shares.settings_changed()
         if changes.quotas or is_whole:
             parts.quotas.configure(known.image.quotas)
         if known.security.has_acls and (changes.acls or is_whole):
@@ -141,6 +143,8 @@ class MetadataUpdates:
         if changes.topics_deleted:
             parts.groups.topics_deleted({name for name, _ in changes.topics_deleted}, turn)
             parts.refused_first_batches.topics_deleted(changes.topics_deleted)
+            if parts.used_shares is not None:
+                parts.used_shares.states.forget_deleted_topics(turn)
         if changes.brokers:
             parts.other_brokers.changed(known.image, changes.brokers, turn.now_ms)
             self._look_at_incarnations(changes.brokers)

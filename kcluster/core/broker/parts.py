@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -10,7 +11,7 @@ import msgspec
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.connections import Connections
+    from kcluster.core.broker.connections import Call, Connections
     from kcluster.core.broker.delayed_answers import DelayedAnswers
     from kcluster.core.broker.forwards import Forwards
     from kcluster.core.broker.groups import Groups
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.request_faults import RequestFaults
     from kcluster.core.broker.rights.rights import Rights
+    from kcluster.core.broker.shares.shares import Shares
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactional_produce import TransactionalProduce
     from kcluster.core.broker.transactional_requests import TransactionalRequests
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.verification import Verification
     from kcluster.core.coordinators.groups.consumer.patterns import Sees
     from kcluster.core.purgatory import Deadlines
+    from kcluster.core.turn import Turn
 
 
 class Parts(msgspec.Struct, eq=False, dict=True):
@@ -55,13 +58,32 @@ class Parts(msgspec.Struct, eq=False, dict=True):
     """None when the cluster has no ACLs."""
     request_faults: RequestFaults | None = None
     """None while no request has to fail."""
+    used_shares: Shares | None = None
+    """None until this broker has something to do for a share group: see `shares`."""
 
     def sees(self, connection: Connection) -> Sees:
         """Which topics ACLs let a client see."""
         return None if self.rights is None else self.rights.sees(connection)
 
-    # The code of the next two is imported for the first transaction, because many brokers never see
-    # one.
+    def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
+        """Which topics ACLs let a member of a share group read. A refusal is reported."""
+        return (lambda _: True) if self.rights is None else self.rights.may_read(call, turn)
+
+    # The code of the following parts is imported for the first share group or transaction, because
+    # many brokers never see one.
+
+    @property
+    def shares(self) -> Shares:
+        if self.used_shares is None:
+            from kcluster.core.broker.shares.shares import Shares  # noqa: PLC0415 - see above
+            from kcluster.core.broker.shares.state_topic import StateTopic  # noqa: PLC0415
+
+            known, unsettled, deadlines = self.known, self.unsettled, self.deadlines
+            states = StateTopic(
+                known, unsettled, self.forwards, self.members, deadlines, self.bus_requests
+            )
+            self.used_shares = Shares(known, unsettled, deadlines, self.groups.sessions, states)
+        return self.used_shares
 
     @functools.cached_property
     def verification(self) -> Verification:

@@ -17,7 +17,7 @@ from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
 from kcluster.limits import LIMITS
-from kcluster.wire.apis import APIS
+from kcluster.wire.apis import APIS, SHARE_ACKNOWLEDGE, SHARE_FETCH
 from kcluster.wire.frame import parse_request_header
 from kcluster.wire.message import decode
 from kcluster.wire.messages.fetch import FetchRequest
@@ -67,6 +67,8 @@ def serve(
             if metered is not None:
                 call.meter(metered, len(frame))
         api = APIS[header.api_key]
+        if api.key in (SHARE_FETCH, SHARE_ACKNOWLEDGE):
+            objects = min(objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
         if api.serves(header.api_version):
             message = decode(
                 api.request,

@@ -259,6 +259,8 @@ class Upkeep:
 
     def _expire_offsets(self, event: OffsetsDue, turn: Turn) -> None:
         has_more = self._parts.groups.expire(turn)
+        if self._parts.used_shares is not None:
+            self._parts.used_shares.states.forget_deleted_topics(turn)
         interval_ms = self._known.settings.int("offsets.retention.check.interval.ms")
         _repeat(turn, OffsetsDue(), interval_ms, has_more=has_more)
 

@@ -9,6 +9,7 @@ coordinates it. Begin with `shard.py`.
     loading        reads the log of a shard in parts
     groups/        the groups and committed offsets of a partition of `__consumer_offsets`
     transactions/  the transactional ids of a partition of `__transaction_state`
+    share_state    the states of share-partitions in a partition of `__share_group_state`
 
 `core/broker/coordinator_topic.py` opens and closes shards when the broker's role changes.
 """

@@ -116,9 +116,13 @@ class CommitTimeout(Waiter):
         self.done: Done | None = done
 
     def expire(self, turn: Turn) -> None:
+        self.end(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+
+    def end(self, turn: Turn, error: ErrorCode) -> None:
+        """Call `done`, unless that has been done."""
         done, self.done = self.done, None
         if done is not None:
-            done(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+            done(turn, error)
 
 
 class Shard(ABC):
@@ -287,8 +291,6 @@ class Shard(ABC):
 
         def committed(later: Turn, error: ErrorCode) -> None:
             self.deadlines.remove(waiter)
-            waiting, waiter.done = waiter.done, None
-            if waiting is not None:
-                waiting(later, _ERRORS.get(error, error))
+            waiter.end(later, _ERRORS.get(error, error))
 
         self.log.when_committed(turn, end_offset, committed)

@@ -27,7 +27,7 @@ from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.validation import validate
 from kcluster.core.turn import Append, Buffer, Turn
 from kcluster.errors import ApiError, ErrorCode, errno_name
-from kcluster.wire.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
 from kcluster.wire.markers import read_marker
 from kcluster.wire.records import HEADER, TRANSACTIONAL, Record, patch
 
@@ -283,6 +283,11 @@ class PartitionLog(LogState):
         or one batch. `skips_empty` leaves out empty batches at the start if records follow. Raises
         ApiError OFFSET_OUT_OF_RANGE, or CorruptLogError, which takes the log offline."""
         return reading.read(self, offset, max_bytes, upto, at_least_one, skips_empty)
+
+    def headers(self, offset: int, upto: int) -> Iterator[Header]:
+        """The headers of the batches with offsets from `offset` to `upto` (exclusive). Raises
+        CorruptLogError, which takes the log offline."""
+        return reading.headers(self, offset, upto)
 
     def read_bytes(self, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
         """Like `read`, but returns (the bytes, the next offset), with at least one batch."""

@@ -13,7 +13,7 @@ from kcluster.core.log.segment import Segment
 from kcluster.core.turn import Span
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire import records as wire_records
-from kcluster.wire.batch_header import Field
+from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.records import Record
 
 if TYPE_CHECKING:
@@ -129,6 +129,19 @@ def _end_of(segment: Segment, upto: int) -> tuple[int, int]:
         # The batches after the written end are not in the file yet.
         return position, upto
     return position, offset
+
+
+def headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
+    try:
+        for segment in log.chain.items[log.chain.locate(offset) :]:
+            start, _ = segment.find(max(offset, segment.base_offset))
+            for _, header in segment.headers(start, segment.written_size):
+                if header[Field.BASE_OFFSET] >= upto:
+                    return
+                yield header
+    except CorruptLogError as error:
+        log.fail(str(error), is_damage=True)
+        raise
 
 
 def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:

@@ -40,7 +40,7 @@ def handle(broker: Parts, call: Call, request: ConsumerGroupDescribeRequest, tur
     def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
         group = shard.find_consumer(id)
         if group is None:
-            what = "not found" if shard.find(id) is None else "is not a consumer group"
+            what = "is not a consumer group" if shard.exists(id) else "not found"
             answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
@@ -81,8 +81,8 @@ def _describe(group: ConsumerGroup, assignor: str, image: ClusterImage) -> Descr
                 client_host=member.client_host,
                 subscribed_topic_names=list(member.topics),
                 subscribed_topic_regex=member.pattern or "",
-                assignment=_assignment(member.assigned, image),
-                target_assignment=_assignment(group.facts.target.get(member.id, ()), image),
+                assignment=named_assignment(member.assigned, image),
+                target_assignment=named_assignment(group.facts.target.get(member.id, ()), image),
                 member_type=CONSUMER_MEMBER if member.classic is None else CLASSIC_MEMBER,
             )
             for member in group.members.values()
@@ -90,7 +90,7 @@ def _describe(group: ConsumerGroup, assignor: str, image: ClusterImage) -> Descr
     )
 
 
-def _assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
+def named_assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
     """Partitions by topic, without topics that have been deleted."""
     return Assignment(
         [

@@ -39,6 +39,14 @@ def handle(broker: Parts, call: Call, request: DeleteGroupsRequest, turn: Turn) 
 
 
 def _delete(turn: Turn, shard: GroupShard, group_id: str, done: Done) -> None:
+    if shard.is_share_group(group_id):
+        from kcluster.core.coordinators.groups.share import offsets  # noqa: PLC0415 - rarely needed
+
+        shared = offsets.find_idle(shard.share_table(), group_id)
+        offsets.delete(
+            shard.share_table(), shared, shared.states.topics, turn, done, ends_group=True
+        )
+        return
     group = shard.find_any(group_id)
     if group is None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)

@@ -35,7 +35,7 @@ def handle(broker: Parts, call: Call, request: DescribeGroupsRequest, turn: Turn
     def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
         group = shard.find(id)
         if group is None:
-            described = _not_found(id, call.header.api_version, shard.find_any(id) is not None)
+            described = _not_found(id, call.header.api_version, shard.exists(id))
         else:
             described = _describe(group)
         if not described.error_code:

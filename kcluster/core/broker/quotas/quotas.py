@@ -8,7 +8,8 @@
 - **Produced bytes** are those of the whole request.
 - **Fetched bytes** are those of the response. When they exceed the quota, the records are left out
   and do not count. A single batch that is larger than the whole quota is returned nevertheless if
-  the client has read nothing before it; in Kafka, such a batch can never be read.
+  the client has read nothing before it; in Kafka, such a batch can never be read. The records
+  of a ShareFetch are never left out, because the member has acquired them.
 - **Request time** is the time in which this broker's only thread handled the request, from decoding
   to encoding, as a percentage. Work that a turn does for all requests together does not count,
   nor do further attempts of a Fetch that waits. It throttles for one window at most.
@@ -37,7 +38,7 @@ from kcluster.core.metadata.quotas import (
     levels,
 )
 from kcluster.limits import LIMITS
-from kcluster.wire.apis import FETCH, PRODUCE
+from kcluster.wire.apis import FETCH, PRODUCE, SHARE_FETCH
 from kcluster.wire.message import Message, encode_parts, size_of
 from kcluster.wire.messages.fetch import FetchResponse
 from kcluster.wire.security import ANONYMOUS
@@ -106,7 +107,7 @@ class Metered:
         size = 0
         if key == PRODUCE:
             bytes_ms = self._produced(call, now_ms)
-        elif key == FETCH and self.fetch is not None:
+        elif key in (FETCH, SHARE_FETCH) and self.fetch is not None:
             size = 4 + sum(map(size_of, encode_parts(response, call.header.api_version)))
             bytes_ms = self.fetch.record(size, now_ms)
         throttle_ms = max(bytes_ms, self._spent(call, now_ms))

@@ -108,12 +108,22 @@ class Needs:
 _SEES_CLUSTER: Final = Needs(Need(DESCRIBE, CLUSTER))
 _ALTERS_CLUSTER: Final = Needs(Need(ALTER, CLUSTER))
 _GROUP_MEMBER: Final = Needs(Need(READ, GROUP, "group_id"))
+_SUBSCRIBES: Final = Needs(
+    Need(READ, GROUP, "group_id"), Need(DESCRIBE, TOPIC, "subscribed_topic_names", is_joint=True)
+)
+_DESCRIBES_MEMBERS: Final = Needs(
+    Need(DESCRIBE, GROUP, "group_ids"), shown=(Need(DESCRIBE, TOPIC, "groups", is_joint=True),)
+)
 _ALTERS_CONFIGS: Final = Needs(
     Need(ALTER_CONFIGS, TOPIC, "resources"),
     Need(ALTER_CONFIGS, GROUP, "resources"),
     Need(ALTER_CONFIGS, CLUSTER, "resources"),
 )
 _NOTHING: Final = Needs()
+
+READS_SHARED: Final = Need(READ, TOPIC, "topics")
+"""The only right that handlers check themselves. A share session keeps partitions that its requests
+no longer name, so the right is checked each time before records are acquired or acknowledged."""
 
 NEEDS: Final[dict[str, Needs]] = {
     "Produce": Needs(
@@ -219,14 +229,19 @@ NEEDS: Final[dict[str, Needs]] = {
         shown=(Need(DESCRIBE, TOPIC, "transaction_states.topics"),),
     ),
     "ListTransactions": Needs(shown=(Need(DESCRIBE, TRANSACTIONAL_ID, "transaction_states"),)),
-    "ConsumerGroupHeartbeat": Needs(
-        Need(READ, GROUP, "group_id"),
-        Need(DESCRIBE, TOPIC, "subscribed_topic_names", is_joint=True),
-    ),
-    "ConsumerGroupDescribe": Needs(
-        Need(DESCRIBE, GROUP, "group_ids"),
-        shown=(Need(DESCRIBE, TOPIC, "groups", is_joint=True),),
-    ),
+    "ConsumerGroupHeartbeat": _SUBSCRIBES,
+    "ConsumerGroupDescribe": _DESCRIBES_MEMBERS,
     "ListConfigResources": Needs(Need(DESCRIBE_CONFIGS, CLUSTER)),
     "DescribeTopicPartitions": Needs(Need(DESCRIBE, TOPIC, "topics")),
+    "ShareGroupHeartbeat": _SUBSCRIBES,
+    "ShareGroupDescribe": _DESCRIBES_MEMBERS,
+    "ShareFetch": Needs(Need(READ, GROUP, "group_id"), READS_SHARED),
+    "ShareAcknowledge": Needs(Need(READ, GROUP, "group_id"), READS_SHARED),
+    "DescribeShareGroupOffsets": Needs(
+        Need(DESCRIBE, GROUP, "groups"),
+        Need(DESCRIBE, TOPIC, "groups.topics"),
+        shown=(Need(DESCRIBE, TOPIC, "groups.topics"),),
+    ),
+    "AlterShareGroupOffsets": Needs(Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
+    "DeleteShareGroupOffsets": Needs(Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
 }

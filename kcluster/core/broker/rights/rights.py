@@ -25,7 +25,7 @@ import msgspec
 
 from kcluster.core.broker.permitted_operations import NOT_ASKED
 from kcluster.core.broker.rights.client import ClientRights
-from kcluster.core.broker.rights.needs import NEEDS, Need, Needs
+from kcluster.core.broker.rights.needs import NEEDS, READS_SHARED, Need, Needs
 from kcluster.core.metadata.acls import Authorizer, Client
 from kcluster.core.refusals import Refusals
 from kcluster.errors import ErrorCode
@@ -137,6 +137,22 @@ class Rights:
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return None
         return functools.partial(self._client(connection).may, Operation.DESCRIBE, Resource.TOPIC)
+
+    def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
+        """Whether a client has the right `READS_SHARED` for the topic with this name, at the time
+        at which the returned function is called."""
+        connection = call.connection
+        if connection.number < 0 or self._authorizer.is_super_user(connection.user):
+            return lambda _: True
+        client = self._client(connection)
+
+        def allows(name: str) -> bool:
+            is_allowed = client.has(READS_SHARED, name)
+            if not is_allowed:
+                client.report(self._refusals, READS_SHARED, name, turn)
+            return is_allowed
+
+        return allows
 
     def _client(self, connection: Connection) -> ClientRights:
         address = Client(connection.user, connection.origin.client)
@@ -292,6 +308,8 @@ def _answer(call: Call, request: Message, response: Message, turn: Turn) -> None
 
 def _is_needed(need: Need, request: Message, version: int) -> bool:
     """Whether a request in this version needs the right at all."""
+    if need is READS_SHARED:
+        return False  # the handler checks it, with `Rights.may_read`
     field = _field_of(type(request), need.field)
     if field is not None and (
         version not in field.versions or getattr(request, field.name) is None

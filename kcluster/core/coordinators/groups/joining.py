@@ -65,6 +65,8 @@ def join(
     session_ms = request.session_timeout_ms
     if not settings.min_session_timeout_ms <= session_ms <= settings.max_session_timeout_ms:
         raise ApiError(ErrorCode.INVALID_SESSION_TIMEOUT)
+    if shard.is_share_group(request.group_id):
+        raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     consumer_group = shard.find_consumer(request.group_id)
     if consumer_group is not None:
         if not consumer_group.is_empty:

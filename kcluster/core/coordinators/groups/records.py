@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from kcluster.core.coordinators.groups.consumer import records as consumer_records
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.group import Group, GroupState, Member
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
+from kcluster.wire import consumer_group_records as consumer
 from kcluster.wire.group_records import (
+    SHARE_TYPES,
     GroupMetadataKey,
     GroupMetadataValue,
     MemberMetadata,
@@ -120,12 +122,13 @@ def replay(
             fresh.offsets = _known(shard, group_id).offsets
             _restore(shard, fresh, value)
             shard.groups[group_id] = fresh
+        case _ if key.KEY in SHARE_TYPES:
+            shard.share_table().replay(key, value)
         case _:
-            assert not isinstance(value, OffsetCommitValue | GroupMetadataValue)
             group = _known(shard, key.group_id)
             if not isinstance(group, ConsumerGroup):
                 group = shard.groups[group.id] = ConsumerGroup(group.id, group.offsets)
-            consumer_records.replay(group, key, value)
+            consumer_records.replay(group, cast(consumer.Key, key), cast(consumer.Value, value))
 
 
 def _known(shard: GroupTable, group_id: str) -> Group | ConsumerGroup:

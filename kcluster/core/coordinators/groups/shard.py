@@ -60,7 +60,13 @@ class GroupShard(GroupTable):
                 # The limit was lowered. The first members to join again stay.
                 rebalance.rebalance_or_join(self, group, turn, "the group has too many members")
         self._forget_deleted_topics(turn)
-        turn.trace(traces.GroupsLoaded(self.log.tp.partition, len(self.groups), took_ms))
+        count = len(self.groups)
+        if self.shares is not None:
+            from kcluster.core.coordinators.groups.share import members  # noqa: PLC0415 - rare
+
+            count += len(self.shares.groups)
+            members.loaded(self.shares, turn)
+        turn.trace(traces.GroupsLoaded(self.log.tp.partition, count, took_ms))
 
     def discard(self, turn: Turn) -> None:
         for group in self.classic_groups():
@@ -68,6 +74,8 @@ class GroupShard(GroupTable):
         for each in self.consumer_groups():
             stop_clocks(self, each)
             each.is_dead = True
+        if self.shares is not None:
+            self.shares.discard(turn)
         self.groups.clear()
         self._transactions.clear()
         self._pending_offsets = 0
@@ -101,6 +109,8 @@ class GroupShard(GroupTable):
                 group.subscribed_topics()
             ):
                 group.is_stale = True
+        if self.shares is not None:
+            self.shares.topics_changed()
 
     # --- offsets and expiry ---------------------------------------------------------------
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Callable
 from random import Random
+from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
 from kcluster.core.coordinators.groups.group import Group, Member, PendingMember
@@ -21,7 +22,11 @@ from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
 
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.share.table import Broker, ShareTable
+
 AnyGroup = Group | ConsumerGroup
+"""A group that may have committed offsets. Share groups have none, and a table of their own."""
 
 
 class GroupTable(Shard):
@@ -34,13 +39,18 @@ class GroupTable(Shard):
         random: Random,
         settings: GroupSettings,
         image: Callable[[], ClusterImage] = ClusterImage,
+        broker: Callable[[], Broker] | None = None,
     ) -> None:
+        """`broker` is only needed for share groups."""
         super().__init__(log, deadlines)
         self.image = image
         """Returns the current metadata of the cluster."""
         self.random = random
         self.settings = settings
         self.groups: dict[str, AnyGroup] = {}
+        self._broker = broker
+        self.shares: ShareTable | None = None
+        """None until the first share group is needed: see `share_table`."""
         self._deleted_topics: dict[str, int] = {}
         """For each deleted topic whose committed offsets must still be deleted: the end offset of
         this shard's log when the topic was deleted. Offsets that were committed later stay, because
@@ -76,18 +86,39 @@ class GroupTable(Shard):
 
     def group(self, group_id: str) -> Group:
         """The classic group of this id. It is created if it does not exist. Raises ApiError when
-        there are too many groups."""
+        `check_room_for` does."""
+        self.check_room_for(group_id)
         group = self.groups.get(group_id)
         if group is None:
-            self.check_room_for(group_id)
             group = self.groups[group_id] = Group(group_id)
         assert isinstance(group, Group)
         return group
 
     def check_room_for(self, group_id: str) -> None:
-        """Raises ApiError when the group does not exist and there are too many groups."""
+        """Raises ApiError when the group does not exist and there are too many groups, or when a
+        share group has its id."""
+        if self.is_share_group(group_id):
+            raise ApiError(
+                ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a consumer group."
+            )
         if group_id not in self.groups and len(self.groups) >= LIMITS.groups_per_shard:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many groups")
+
+    def share_table(self) -> ShareTable:
+        """The share groups. Their code is imported with the first call."""
+        if self.shares is None:
+            from kcluster.core.coordinators.groups.share.table import ShareTable  # noqa: PLC0415
+
+            assert self._broker is not None
+            self.shares = ShareTable(self, self._broker(), self.exists)
+        return self.shares
+
+    def is_share_group(self, group_id: str) -> bool:
+        return self.shares is not None and group_id in self.shares.groups
+
+    def exists(self, group_id: str) -> bool:
+        """Whether a group of any type has this id."""
+        return self.find_any(group_id) is not None or self.is_share_group(group_id)
 
     def find_any(self, group_id: str) -> AnyGroup | None:
         """The group of this id, or None when it does not exist for clients."""

@@ -237,9 +237,7 @@ def _leave(
 ) -> None:
     group = shard.find_consumer(request.group_id)
     if group is None:
-        what = (
-            "not found" if shard.find_any(request.group_id) is None else "is not a consumer group"
-        )
+        what = "is not a consumer group" if shard.exists(request.group_id) else "not found"
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {request.group_id} {what}.")
     member = group.find(request.member_id, request.instance_id)
 

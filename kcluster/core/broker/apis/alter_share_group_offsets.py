@@ -1,0 +1,68 @@
+"""AlterShareGroupOffsets (key 91): set the start offsets of a share group without members.
+
+Version 0. The group is created if it does not exist. The partitions forget their records in flight
+and all delivery counts. With the offset -1, a partition begins by `share.auto.offset.reset` again.
+The response is sent when the new states are stored: see
+`core/coordinators/groups/share/offsets.py`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kcluster.core.coordinators.groups.share import offsets
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicId
+from kcluster.wire.messages.alter_share_group_offsets import (
+    AlterShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsResponse,
+    AlterShareGroupOffsetsResponsePartition,
+    AlterShareGroupOffsetsResponseTopic,
+)
+from kcluster.wire.share_state_records import NO_START
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.coordinators.groups.consumer.member import Part
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.turn import Turn
+
+
+def handle(broker: Parts, call: Call, request: AlterShareGroupOffsetsRequest, turn: Turn) -> None:
+    response = AlterShareGroupOffsetsResponse()
+    starts: dict[Part, int] = {}
+    for asked in request.topics:
+        topic = broker.known.image.topics.get(asked.topic_name)
+        answer = AlterShareGroupOffsetsResponseTopic(topic_name=asked.topic_name)
+        response.responses.append(answer)
+        if topic is not None:
+            answer.topic_id = TopicId(topic.id)
+        for each in asked.partitions:
+            result = AlterShareGroupOffsetsResponsePartition(each.partition_index)
+            answer.partitions.append(result)
+            if topic is None or each.partition_index not in topic.partitions:
+                result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            elif each.start_offset < NO_START:
+                result.error_code = ErrorCode.INVALID_REQUEST
+                result.error_message = f"The start offset {each.start_offset} is negative."
+            else:
+                starts[answer.topic_id, each.partition_index] = each.start_offset
+
+    def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+        refusal = AlterShareGroupOffsetsResponse(error_code=error, error_message=message)
+        call.answer(later, refusal if error else response)
+
+    def alter(later: Turn, shard: GroupShard) -> None:
+        table = shard.share_table()
+        try:
+            broker.shares.check_enabled()
+            group = offsets.find_idle(table, request.group_id, creates=True)
+            if starts:
+                offsets.reset(table, group, starts, later, done)
+            else:
+                done(later, ErrorCode.NONE)
+        except ApiError as error:
+            done(later, error.code, error.message)
+
+    broker.groups.serve_named(turn, request.group_id, alter, done)

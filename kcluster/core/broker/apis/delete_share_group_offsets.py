@@ -1,0 +1,62 @@
+"""DeleteShareGroupOffsets (key 92): delete what a share group without members knows of topics.
+
+Version 0. The group then reads such a topic like a new one. The response is sent when the states
+are deleted: see `core/coordinators/groups/share/offsets.py`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kcluster.core.coordinators.groups.share import offsets
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicId
+from kcluster.wire.messages.delete_share_group_offsets import (
+    DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse,
+    DeleteShareGroupOffsetsResponseTopic,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.turn import Turn
+
+
+def handle(broker: Parts, call: Call, request: DeleteShareGroupOffsetsRequest, turn: Turn) -> None:
+    response = DeleteShareGroupOffsetsResponse()
+
+    def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+        refusal = DeleteShareGroupOffsetsResponse(error_code=error, error_message=message)
+        call.answer(later, refusal if error else response)
+
+    def delete(later: Turn, shard: GroupShard) -> None:
+        table = shard.share_table()
+        try:
+            broker.shares.check_enabled()
+            group = offsets.find_idle(table, request.group_id)
+            known = group.states.topics
+            response.responses = [
+                _result(broker, each.topic_name, known) for each in request.topics
+            ]
+            topics = {each.topic_id for each in response.responses if not each.error_code}
+            offsets.delete(table, group, topics, later, done)
+        except ApiError as error:
+            done(later, error.code, error.message)
+
+    broker.groups.serve_named(turn, request.group_id, delete, done)
+
+
+def _result(broker: Parts, name: str, known: set[TopicId]) -> DeleteShareGroupOffsetsResponseTopic:
+    """The answer for one topic. `known` are the topics of which the group has offsets."""
+    topic = broker.known.image.topics.get(name)
+    result = DeleteShareGroupOffsetsResponseTopic(topic_name=name)
+    if topic is None or topic.id not in known:
+        result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        result.error_message = (
+            None if topic is None else "There is no offset information to delete."
+        )
+    else:
+        result.topic_id = TopicId(topic.id)
+    return result

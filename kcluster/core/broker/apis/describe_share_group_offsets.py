@@ -1,0 +1,151 @@
+"""DescribeShareGroupOffsets (key 90): the stored start offsets of share groups, and their lag.
+
+Versions 0-1. Version 1 adds the lag (KIP-1226): the offsets from the start offset to the high
+watermark, without those that are acknowledged or archived. The group coordinator gets the states
+from the share coordinators, and the high watermarks from the leaders of the partitions.
+
+A partition without a start offset has -1 in all fields. The lag is also -1 when the leader does not
+answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core.broker import leadership
+from kcluster.core.broker.apis.list_offsets import LATEST
+from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.errors import ErrorCode
+from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
+from kcluster.wire.messages.describe_share_group_offsets import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsResponseGroup,
+    DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic,
+)
+from kcluster.wire.messages.list_offsets import (
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsResponse,
+    ListOffsetsTopic,
+)
+from kcluster.wire.share_commands import Describe, Result, ShareKey
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.turn import Turn
+
+Described = DescribeShareGroupOffsetsResponseGroup
+Row = DescribeShareGroupOffsetsResponsePartition
+
+_FINAL_RESULTS: Final = (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND)
+
+
+def handle(
+    broker: Parts, call: Call, request: DescribeShareGroupOffsetsRequest, turn: Turn
+) -> None:
+    def describe(
+        later: Turn,
+        shard: GroupShard,
+        asked: DescribeShareGroupOffsetsRequestGroup,
+        answer: Answer[Described],
+    ) -> None:
+        broker.shares.check_enabled()
+        _describe(broker, shard, asked, later, answer)
+
+    def respond(later: Turn, groups: list[Described]) -> None:
+        call.answer(later, DescribeShareGroupOffsetsResponse(groups=groups))
+
+    broker.groups.serve_each(
+        turn, request.groups, describe, _refusal, respond,
+        id_of=lambda asked: asked.group_id, needs_id=True,
+    )  # fmt: skip
+
+
+def _refusal(id: str, error: ErrorCode) -> Described:
+    return Described(group_id=id, error_code=error)
+
+
+def _describe(
+    broker: Parts,
+    shard: GroupShard,
+    asked: DescribeShareGroupOffsetsRequestGroup,
+    turn: Turn,
+    answer: Answer[Described],
+) -> None:
+    image, id = broker.known.image, asked.group_id
+    group = shard.share_table().groups.get(id)
+    keys = {
+        TopicPartition(image.topic_names[topic], index): ShareKey(id, topic, index)
+        for topic, index in (group.states.initialized if group is not None else ())
+        if topic in image.topic_names
+    }
+    wanted = sorted(keys)
+    if asked.topics is not None:
+        wanted = [
+            TopicPartition(t.topic_name, index) for t in asked.topics for index in t.partitions
+        ]
+    rows = {tp: Row(tp.partition, start_offset=-1, leader_epoch=-1) for tp in wanted}
+    topics: dict[str, DescribeShareGroupOffsetsResponseTopic] = {}
+    for (name, _), row in rows.items():
+        topic_id = TopicId(image.topics[name].id) if name in image.topics else ZERO_TOPIC_ID
+        topics.setdefault(name, DescribeShareGroupOffsetsResponseTopic(name, topic_id))
+        topics[name].partitions.append(row)
+    stored = [tp for tp in rows if tp in keys]
+    complete: dict[TopicPartition, int] = {}
+
+    def with_states(later: Turn, results: list[Result]) -> None:
+        if any(result.error not in _FINAL_RESULTS for result in results):
+            answer(later, _refusal(id, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+            return
+        for tp, result in zip(stored, results, strict=True):
+            state = result.snapshot
+            if state is not None and state.start_offset >= 0:
+                rows[tp].start_offset = state.start_offset
+                rows[tp].leader_epoch = max(state.leader_epoch, 0)
+                complete[tp] = max(state.delivery_complete_count, 0)
+        _ask_for_ends(broker, list(complete), later, with_ends)
+
+    def with_ends(later: Turn, ends: dict[TopicPartition, int]) -> None:
+        for tp, end in ends.items():
+            rows[tp].lag = max(end - rows[tp].start_offset - complete[tp], 0)
+        answer(later, Described(group_id=id, topics=list(topics.values())))
+
+    broker.shares.ask_all(turn, [Describe(keys[tp]) for tp in stored], with_states)
+
+
+def _ask_for_ends(
+    broker: Parts,
+    partitions: list[TopicPartition],
+    turn: Turn,
+    done: Callable[[Turn, dict[TopicPartition, int]], None],
+) -> None:
+    """Ask the leaders for the high watermarks. `done` gets those that they have told."""
+    by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = {}
+    for name, index in partitions:
+        leader, _ = leadership.current(broker.known, broker.members, name, index)
+        wanted = ListOffsetsPartition(partition_index=index, timestamp=LATEST)
+        by_leader.setdefault(leader, {}).setdefault(name, []).append(wanted)
+    by_leader.pop(NO_LEADER, None)
+
+    def answered(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
+        ends = {
+            TopicPartition(topic.name, each.partition_index): each.offset
+            for response in filter(None, responses)
+            for topic in response.topics
+            for each in topic.partitions
+            if not each.error_code
+        }
+        done(later, ends)
+
+    combined = CombinedAnswer(turn, len(by_leader), answered)
+    for number, (leader, topics) in enumerate(by_leader.items()):
+        listed = [ListOffsetsTopic(name=name, partitions=its) for name, its in topics.items()]
+        request = ListOffsetsRequest(replica_id=-1, topics=listed)
+        broker.bus_requests.send(turn, leader, request, combined.part(number))

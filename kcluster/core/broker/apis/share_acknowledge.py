@@ -1,0 +1,64 @@
+"""ShareAcknowledge (key 79): accept, release or reject acquired records, or renew their locks.
+
+Versions 1-2. Version 2 adds the renewal (KIP-1222). The response is sent when the new state of the
+records is stored: see `core/broker/shares/acknowledging.py`. A fetch of the member that waits on
+the same connection is answered at once, so that it does not hold this response back.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kcluster.core.broker.shares import acknowledging
+from kcluster.core.broker.shares.responses import PartitionAnswers
+from kcluster.core.broker.shares.sessions import CLOSES, OPENS
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.share_acknowledge import (
+    PartitionData,
+    ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse,
+    ShareAcknowledgeTopicResponse,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.turn import Turn
+
+
+def handle(
+    broker: Parts, call: Call, request: ShareAcknowledgeRequest, turn: Turn
+) -> ShareAcknowledgeResponse | None:
+    shares, epoch = broker.shares, request.share_session_epoch
+    if epoch == OPENS:
+        return ShareAcknowledgeResponse(error_code=ErrorCode.INVALID_SHARE_SESSION_EPOCH)
+    try:
+        session = shares.session_of(
+            call.connection, request.group_id, request.member_id, epoch, turn
+        )
+    except ApiError as error:
+        return ShareAcknowledgeResponse(error_code=error.code, error_message=error.message)
+
+    def respond(later: Turn, results: acknowledging.Results) -> None:
+        answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.known, broker.members)
+        for part, error in results.items():
+            data = PartitionData(partition_index=part[1])
+            if error is not None:
+                data.error_code, data.error_message = error.code, error.message
+            data.current_leader = answers.add(part, data, data.error_code)
+        response = ShareAcknowledgeResponse(
+            acquisition_lock_timeout_ms=shares.settings_of(session.group_id).lock_duration_ms,
+            responses=[ShareAcknowledgeTopicResponse(*each) for each in answers.topics.items()],
+            node_endpoints=answers.endpoints(call.connection),
+        )
+        call.answer(later, response)
+
+    if session.fetch is not None:
+        session.fetch.hurry(call.connection)
+    batches, may_read = acknowledging.batches_in(request), broker.may_read(call, turn)
+    acknowledging.acknowledge(
+        shares, session, batches, may_read, turn, respond, renews=request.is_renew_ack
+    )
+    if epoch == CLOSES:
+        shares.close(session, turn)
+    return None

@@ -1,0 +1,107 @@
+"""ShareFetch (key 78): acknowledge records of a share group, and acquire further ones (KIP-932).
+
+Versions 1-2. Version 2 adds the strict limit of records (KIP-1206) and the renewal of locks
+(KIP-1222). `core/broker/shares/` has the rules. `batch_size` is ignored: it only divides the list
+of acquired records.
+
+Java's consumer fails when a partition has the error OFFSET_OUT_OF_RANGE or
+COORDINATOR_NOT_AVAILABLE (ShareFetchCollector). Such a partition is answered without records.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kcluster.core.broker.shares import acknowledging
+from kcluster.core.broker.shares.fetching import DelayedShareFetch, Outcome
+from kcluster.core.broker.shares.responses import PartitionAnswers
+from kcluster.core.broker.shares.sessions import CLOSES, OPENS, Session
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.share_fetch import (
+    PartitionData,
+    ShareFetchableTopicResponse,
+    ShareFetchRequest,
+    ShareFetchResponse,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.turn import Turn
+
+
+def handle(broker: Parts, call: Call, request: ShareFetchRequest, turn: Turn) -> None:
+    shares, epoch = broker.shares, request.share_session_epoch
+    named = acknowledging.batches_in(request)
+    batches = {part: its for part, its in named.items() if its}
+    try:
+        _check(request, has_acknowledgements=bool(batches))
+        session = shares.session_of(
+            call.connection, request.group_id, request.member_id, epoch, turn
+        )
+        shares.add(session, named, turn)
+    except ApiError as error:
+        refusal = ShareFetchResponse(error_code=error.code, error_message=error.message)
+        # Clients ask for a session again at once. So that answer waits, as in Kafka.
+        is_full = error.code == ErrorCode.SHARE_SESSION_LIMIT_REACHED
+        broker.delayed_answers.add(
+            turn,
+            request.max_wait_ms,
+            lambda: not is_full,
+            lambda later: call.answer(later, refusal),
+        )
+        return
+    for topic in request.forgotten_topics_data:
+        shares.forget(session, [(topic.topic_id, index) for index in topic.partitions])
+
+    def respond(later: Turn, outcome: Outcome) -> None:
+        call.answer(later, _response(broker, call, session, outcome, is_full=epoch == OPENS))
+
+    may_read = broker.may_read(call, turn)
+    fetch = DelayedShareFetch(shares, session, call, request, may_read, respond)
+    if epoch != CLOSES and not request.is_renew_ack:
+        session.replace_fetch(fetch)
+        fetch.wait(turn, request.max_wait_ms)
+    acknowledging.acknowledge(
+        shares, session, batches, may_read, turn, fetch.acknowledged, renews=request.is_renew_ack
+    )
+    if epoch == CLOSES:
+        shares.close(session, turn)
+
+
+def _check(request: ShareFetchRequest, *, has_acknowledgements: bool) -> None:
+    if has_acknowledgements and request.share_session_epoch == OPENS:
+        text = "A request that opens a share session cannot have acknowledgements."
+        raise ApiError(ErrorCode.INVALID_REQUEST, text)
+    limits = request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms
+    if request.is_renew_ack and any(limits):
+        text = (
+            "A request that renews locks needs 0 as MaxBytes, MinBytes, MaxRecords and MaxWaitMs."
+        )
+        raise ApiError(ErrorCode.INVALID_REQUEST, text)
+
+
+def _response(
+    broker: Parts, call: Call, session: Session, outcome: Outcome, *, is_full: bool
+) -> ShareFetchResponse:
+    """Only the first response of a session has the partitions for which there is nothing to say."""
+    deliveries, errors, acknowledged = outcome
+    answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.known, broker.members)
+    for part in {**deliveries, **errors, **acknowledged, **(session.partitions if is_full else {})}:
+        data = PartitionData(partition_index=part[1], records=b"")
+        error, refusal = errors.get(part), acknowledged.get(part)
+        if error is not None:
+            data.error_code, data.error_message = error.code, error.message
+        if refusal is not None:
+            data.acknowledge_error_code = refusal.code
+            data.acknowledge_error_message = refusal.message
+        if part in deliveries:
+            delivery = deliveries[part]
+            data.records, data.acquired_records = delivery.spans, delivery.acquired
+            broker.traffic.read(broker.known.image.topic_names[part[0]], delivery.size)
+        data.current_leader = answers.add(part, data, data.error_code, data.acknowledge_error_code)
+    return ShareFetchResponse(
+        acquisition_lock_timeout_ms=broker.shares.settings_of(session.group_id).lock_duration_ms,
+        responses=[ShareFetchableTopicResponse(*each) for each in answers.topics.items()],
+        node_endpoints=answers.endpoints(call.connection),
+    )

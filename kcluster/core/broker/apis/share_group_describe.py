@@ -1,0 +1,79 @@
+"""ShareGroupDescribe (key 77): the state, epoch and members of share groups (KIP-932).
+
+Version 1. A group of another type is reported as GROUP_ID_NOT_FOUND, as in Kafka. The response is
+sent when the state that it describes is committed.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kcluster.core.broker import permitted_operations
+from kcluster.core.broker.apis.consumer_group_describe import named_assignment
+from kcluster.core.coordinators.groups.share.assignor import SIMPLE
+from kcluster.errors import ErrorCode
+from kcluster.wire.messages.share_group_describe import (
+    DescribedGroup,
+    Member,
+    ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.coordinators.groups.share.group import ShareGroup
+    from kcluster.core.metadata.image import ClusterImage
+    from kcluster.core.turn import Turn
+
+
+def handle(broker: Parts, call: Call, request: ShareGroupDescribeRequest, turn: Turn) -> None:
+    def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
+        # Tools ask this about any group, which must not make the broker begin with share groups.
+        group = shard.shares.groups.get(id) if shard.shares is not None else None
+        if group is None:
+            what = "is not a share group" if shard.exists(id) else "not found"
+            answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
+            return
+        described = _describe(group, broker.known.image)
+        described.authorized_operations = permitted_operations.group_operations(
+            request.include_authorized_operations
+        )
+
+        def committed(when: Turn, error: ErrorCode) -> None:
+            answer(when, _refusal(id, error) if error else described)
+
+        shard.when_committed(later, group.written_end, committed)
+
+    def respond(later: Turn, described: list[DescribedGroup]) -> None:
+        call.answer(later, ShareGroupDescribeResponse(groups=described))
+
+    broker.groups.serve_each(turn, request.group_ids, describe, _refusal, respond, needs_id=True)
+
+
+def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
+    return DescribedGroup(group_id=id, error_code=error, error_message=message)
+
+
+def _describe(group: ShareGroup, image: ClusterImage) -> DescribedGroup:
+    return DescribedGroup(
+        group_id=group.id,
+        group_state=group.state.value,
+        group_epoch=group.epoch,
+        assignment_epoch=group.epoch,
+        assignor_name=SIMPLE,
+        members=[
+            Member(
+                member_id=id,
+                rack_id=member.rack_id,
+                member_epoch=group.heard[id].told_epoch,
+                client_id=member.client_id,
+                client_host=member.client_host,
+                subscribed_topic_names=member.subscribed_topic_names,
+                assignment=named_assignment(group.target.get(id, ()), image),
+            )
+            for id, member in group.members.items()
+        ],
+    )

@@ -1,0 +1,45 @@
+"""ShareGroupHeartbeat (key 76): join, stay in and leave a share group (KIP-932).
+
+Version 1. The response is sent when the state that it describes is committed: see
+`core/coordinators/groups/share/members.py`. A new assignment is computed at once, without Kafka's
+`group.share.assignment.interval.ms`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kcluster.core.coordinators.groups.share import members
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.share_group_heartbeat import (
+    ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.parts import Parts
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.turn import Turn
+
+
+def handle(broker: Parts, call: Call, request: ShareGroupHeartbeatRequest, turn: Turn) -> None:
+    def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+        call.answer(later, ShareGroupHeartbeatResponse(error_code=error, error_message=message))
+
+    def beat(later: Turn, shard: GroupShard) -> None:
+        client_id = call.header.client_id or ""
+        try:
+            members.heartbeat(
+                shard.share_table(), request, client_id, call.client_host, later, call.answer
+            )
+        except ApiError as error:
+            refuse(later, error.code, error.message)
+
+    try:
+        broker.shares.check_enabled()
+        members.check(request)
+    except ApiError as error:
+        refuse(turn, error.code, error.message)
+    else:
+        broker.groups.serve(turn, request.group_id, beat, refuse)

@@ -1,0 +1,108 @@
+"""Applies the acknowledgements that ShareFetch and ShareAcknowledge carry.
+
+Those of one partition in one request succeed or fail together. Their result is known when they are
+stored. After NOT_LEADER_OR_FOLLOWER and COORDINATOR_NOT_AVAILABLE, they may have been stored or
+not.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.core.broker.shares.partition import Run
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.share_acknowledge import (
+    AcknowledgementBatch,
+    AcknowledgeType,
+    ShareAcknowledgeRequest,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.shares.sessions import Session
+    from kcluster.core.broker.shares.shares import Shares
+    from kcluster.core.turn import Turn
+    from kcluster.wire.messages.share_fetch import ShareFetchRequest
+
+Results = dict[Part, ApiError | None]
+"""The result of the acknowledgements of each partition: None when they are stored."""
+
+
+def batches_in(
+    request: ShareFetchRequest | ShareAcknowledgeRequest,
+) -> dict[Part, list[AcknowledgementBatch]]:
+    """The acknowledgements of each partition that the request names."""
+    found: dict[Part, list[AcknowledgementBatch]] = {}
+    for topic in request.topics:
+        for each in topic.partitions:
+            part = topic.topic_id, each.partition_index
+            found.setdefault(part, []).extend(each.acknowledgement_batches)
+    return found
+
+
+def acknowledge(
+    shares: Shares,
+    session: Session,
+    batches: dict[Part, list[AcknowledgementBatch]],
+    may_read: Callable[[str], bool],
+    turn: Turn,
+    done: Callable[[Turn, Results], None],
+    *,
+    renews: bool,
+) -> None:
+    """Apply acknowledgements, and call `done` when all have a result. `renews`: the request says
+    that it renews locks."""
+    combined: CombinedAnswer[ApiError | None] = CombinedAnswer(
+        turn, len(batches), lambda later, got: done(later, dict(zip(batches, got, strict=True)))
+    )
+
+    def apply(part: Part, answer: Callable[[Turn, ApiError | None], None]) -> None:
+        runs = _runs(batches[part], renews=renews)
+        shares.led(part, may_read)
+        partition = shares.find(session.group_id, part)
+        if not runs:
+            answer(turn, None)
+        elif partition is None:
+            raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
+        elif not partition.settings.may_renew and AcknowledgeType.RENEW in (r.kind for r in runs):
+            text = "Renewing acquisition locks is not enabled for the group."
+            raise ApiError(ErrorCode.INVALID_RECORD_STATE, text)
+        else:
+            partition.acknowledge(
+                session,
+                runs,
+                turn,
+                lambda later, code: answer(later, ApiError(code) if code else None),
+            )
+
+    for index, part in enumerate(batches):
+        answer = combined.part(index)
+        try:
+            apply(part, answer)
+        except ApiError as error:
+            answer(turn, error)
+
+
+def _runs(batches: Sequence[AcknowledgementBatch], *, renews: bool) -> list[Run]:
+    """The acknowledgements as runs. Raises ApiError with INVALID_REQUEST for malformed ones."""
+    runs: list[Run] = []
+    last_kind = AcknowledgeType.RENEW if renews else AcknowledgeType.REJECT
+    for batch in batches:
+        first, end, kinds = batch.first_offset, batch.last_offset + 1, batch.acknowledge_types
+        if first >= end or (runs and first < runs[-1].end):
+            raise ApiError(ErrorCode.INVALID_REQUEST, "The offsets do not rise.")
+        if len(kinds) not in (1, end - first):
+            text = "A batch needs one acknowledge type, or one for each offset."
+            raise ApiError(ErrorCode.INVALID_REQUEST, text)
+        for kind, same in itertools.groupby(kinds):
+            if not 0 <= kind <= last_kind:
+                raise ApiError(
+                    ErrorCode.INVALID_REQUEST, f"The acknowledge type {kind} is invalid."
+                )
+            count = len(list(same)) if len(kinds) > 1 else end - first
+            runs.append(Run(first, first + count, kind))
+            first += count
+    return runs

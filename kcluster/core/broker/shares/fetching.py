@@ -1,0 +1,200 @@
+"""A ShareFetch that waits until it can be answered.
+
+It is answered when its acknowledgements have their result, and it has records or an error, or its
+time is over. It is woken by each change of its share-partitions and of their logs (SHR-10).
+
+The wait for the share coordinator to confirm a state (see `partition.py`) is not limited by the
+request's `max_wait_ms`: a client that does not want to wait would otherwise never get a record. It
+ends with the first failure, after which that partition delivers nothing until it is confirmed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from kcluster.core.broker.shares.selection import Wanted
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.purgatory import Waiter
+from kcluster.errors import ApiError, CorruptLogError
+from kcluster.wire.batch_header import size_of
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connection import Connection
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.shares.acknowledging import Results
+    from kcluster.core.broker.shares.in_flight import Free
+    from kcluster.core.broker.shares.partition import Delivery, SharePartition
+    from kcluster.core.broker.shares.sessions import Session
+    from kcluster.core.broker.shares.shares import Shares
+    from kcluster.core.turn import Turn
+    from kcluster.wire.messages.share_fetch import ShareFetchRequest
+
+RECORD_LIMIT: Final = 1
+"""The acquire mode in which `max_records` is never exceeded (KIP-1206)."""
+
+
+class Outcome(NamedTuple):
+    deliveries: dict[Part, Delivery]
+    errors: dict[Part, ApiError]
+    acknowledged: Results
+
+
+class DelayedShareFetch(Waiter):
+    def __init__(
+        self,
+        shares: Shares,
+        session: Session,
+        call: Call,
+        request: ShareFetchRequest,
+        may_read: Callable[[str], bool],
+        respond: Callable[[Turn, Outcome], None],
+    ) -> None:
+        self.due_ms = 0
+        self._shares = shares
+        self._context = shares.context
+        self._session = session
+        self._call = call
+        self._may_read = may_read
+        self._respond = respond
+        size = min(request.max_bytes, shares.known.settings.int("fetch.max.bytes"))
+        if call.metered is not None and call.metered.fetch is not None:
+            size = int(min(size, call.metered.fetch.burst))
+        is_strict = request.share_acquire_mode == RECORD_LIMIT
+        self._wanted = Wanted(request.max_records if size > 0 else 0, size, is_strict, True)
+        self._min_bytes = request.min_bytes
+        self._arrived = next(self._context.moments)
+        self._acknowledged: Results | None = None
+        self._watched: set[SharePartition] = set()
+        self._is_late = True
+        """The fetch does not wait for new records."""
+        self._is_done = False
+
+    def wait(self, turn: Turn, wait_ms: int) -> None:
+        if wait_ms > 0 and not self._context.deadlines.is_full:
+            self._is_late = False
+            self._context.deadlines.add(turn, wait_ms, self)
+
+    def acknowledged(self, turn: Turn, results: Results) -> None:
+        self._acknowledged = results
+        self.wake()
+
+    def hurry(self, connection: Connection | None = None) -> None:
+        if connection in (None, self._call.connection):
+            self._is_late = True
+            self.wake()
+
+    def expire(self, turn: Turn) -> None:
+        self.hurry()
+
+    def wake(self) -> None:
+        self._context.unsettled.wake(self)
+
+    def retry(self, turn: Turn) -> None:
+        if self._is_done:
+            return
+        errors: dict[Part, ApiError] = {}
+        ready, is_confirming = self._look(turn, errors)
+        if is_confirming or self._acknowledged is None:
+            return
+        if not self._call.is_next:
+            # The response refers to files, which may change while it waits.
+            self._call.when_next = self.wake
+            return
+        is_urgent = self._is_late or bool(errors) or any(self._acknowledged.values())
+        deliveries = (
+            self._acquire(ready, turn, errors) if is_urgent or self._is_enough(ready) else {}
+        )
+        if deliveries or errors or is_urgent:
+            self._end()
+            self._respond(turn, Outcome(deliveries, errors, self._acknowledged))
+
+    def _look(
+        self, turn: Turn, errors: dict[Part, ApiError]
+    ) -> tuple[dict[Part, tuple[SharePartition, list[Free]]], bool]:
+        """The partitions that can deliver now, with their free records, and whether the fetch has
+        to wait for the coordinator. Only as many states are confirmed as it needs for its
+        records."""
+        shares, session = self._shares, self._session
+        ready: dict[Part, tuple[SharePartition, list[Free]]] = {}
+        is_confirming = False
+        if session.fetch is not self or not shares.known.may_serve:
+            return ready, is_confirming
+        missing = self._wanted.records
+        for part in session.partitions:
+            try:
+                replica = shares.led(part, self._may_read)
+                partition = shares.read_by(session, part, replica)
+                free = partition.free(turn) if missing > 0 or partition.flight is None else []
+            except ApiError as error:
+                errors[part] = error
+                continue
+            except CorruptLogError as error:
+                errors[part] = self._context.unsettled.damaged(replica, error)
+                continue
+            if partition not in self._watched:
+                self._watched.add(partition)
+                partition.fetches[self] = partition.leader.fetches[self] = None
+            if partition.is_confirmed(self._arrived):
+                if free:
+                    ready[part] = partition, free
+            elif free or partition.is_doubtful(turn):
+                partition.confirm(self._arrived)
+                if partition.is_failing:
+                    continue
+                is_confirming = True
+            missing -= sum(end - first for first, end, _ in free)
+        return ready, is_confirming
+
+    def _is_enough(self, ready: dict[Part, tuple[SharePartition, list[Free]]]) -> bool:
+        """Whether there are `min_bytes`, or as many records as the fetch wants or may get."""
+        if self._min_bytes <= 1:
+            return True
+        size = records = 0
+        for partition, free in ready.values():
+            assert partition.flight is not None
+            if free[-1].end >= partition.window_end(partition.flight):
+                return True
+            for first, end, _ in free:
+                records += end - first
+                try:
+                    size += sum(map(size_of, partition.replica.log.headers(first, end)))
+                except CorruptLogError:
+                    return True  # the attempt to acquire the records reports it
+        return size >= self._min_bytes or records >= self._wanted.records
+
+    def _acquire(
+        self,
+        ready: dict[Part, tuple[SharePartition, list[Free]]],
+        turn: Turn,
+        errors: dict[Part, ApiError],
+    ) -> dict[Part, Delivery]:
+        session, wanted = self._session, self._wanted
+        deliveries = {}
+        for part, (partition, free) in ready.items():
+            if wanted.records <= 0:
+                break
+            try:
+                delivery = partition.acquire(session, free, wanted, turn)
+            except CorruptLogError as error:
+                errors[part] = self._context.unsettled.damaged(partition.replica, error)
+                continue
+            if delivery.records:
+                deliveries[part] = delivery
+                records, size = wanted.records - delivery.records, wanted.size - delivery.size
+                wanted = Wanted(records, size, wanted.is_strict, is_first=False)
+                # The next fetch begins with the other partitions.
+                session.partitions[part] = session.partitions.pop(part)
+            else:
+                # It has only skipped records. Other requests are served before it skips more.
+                self._arrived = next(self._context.moments)
+        return deliveries
+
+    def _end(self) -> None:
+        self._is_done = True
+        self._context.deadlines.remove(self)
+        if self._session.fetch is self:
+            self._session.fetch = None
+        for partition in self._watched:
+            del partition.fetches[self]
+            partition.leader.fetches.pop(self, None)

@@ -1,0 +1,163 @@
+"""The records of one share-partition that are in flight: their states and delivery counts.
+
+    start                                                 end
+      | available | acquired | acknowledged | acquired    | never delivered ...
+
+Records before `start` are final, which means acknowledged or archived. Consecutive records with the
+same state, count and lock are one range, so the work depends on how members acknowledge, not on the
+number of records.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from kcluster.core.purgatory import Waiter
+from kcluster.core.traces import Returned
+from kcluster.wire.share_state_records import DeliveryState, StateBatch
+
+if TYPE_CHECKING:
+    from kcluster.core.turn import Turn
+
+AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVED = DeliveryState
+FINAL: Final = (ACKNOWLEDGED, ARCHIVED)
+
+_FIRST: Final = attrgetter("first")
+
+
+class Holder:
+    """A member of a share group, as the holder of locks."""
+
+    def __init__(self, member_id: str, client_id: str) -> None:
+        self.member_id = member_id
+        self.client_id = client_id
+        self.locks: dict[Lock, None] = {}
+
+
+class Lock(Waiter):
+    """The lock of the records of one partition that a member has acquired or renewed together."""
+
+    __slots__ = ("give_back", "holder", "records", "until_ms")
+
+    def __init__(
+        self, holder: Holder, until_ms: int, give_back: Callable[[Lock, str, Turn], None]
+    ) -> None:
+        self.due_ms = 0
+        self.holder = holder
+        self.until_ms = until_ms
+        self.give_back = give_back
+        """Ends the lock, for a cause of `traces.Returned`."""
+        self.records = 0
+        """How many records it still locks."""
+
+    def expire(self, turn: Turn) -> None:
+        self.give_back(self, Returned.LOCK_EXPIRED, turn)
+
+
+class Range(msgspec.Struct):
+    first: int
+    end: int
+    """Exclusive."""
+    state: DeliveryState = AVAILABLE
+    count: int = 0
+    """How often these records were delivered."""
+    lock: Lock | None = None
+    """Only acquired records have one."""
+
+
+class Free(NamedTuple):
+    """Consecutive records that a member may acquire."""
+
+    first: int
+    end: int
+    deliveries: int
+
+
+class InFlight:
+    def __init__(self, start: int, stored: Iterable[StateBatch] = ()) -> None:
+        """Offsets between the `stored` batches are available (SHR-3)."""
+        self.start = start
+        self.ranges: list[Range] = []
+        """They cover all offsets from `start` to `end`, in order."""
+        for batch in stored:
+            for each in self.within(batch.first_offset, batch.last_offset + 1):
+                each.state, each.count = DeliveryState(batch.delivery_state), batch.delivery_count
+
+    @property
+    def end(self) -> int:
+        return self.ranges[-1].end if self.ranges else self.start
+
+    def stored(self) -> list[StateBatch]:
+        """The batches of a snapshot. Locks are not stored, so acquired records are available there,
+        and their present delivery does not count."""
+        batches = []
+        for each in self.ranges:
+            state, count = each.state, each.count
+            if state is ACQUIRED:
+                state, count = AVAILABLE, count - 1
+            if count or state is not AVAILABLE:
+                batches.append(StateBatch(each.first, each.end - 1, state, count))
+        return batches
+
+    def free(self, upto: int) -> Iterator[Free]:
+        """The records below `upto` that are available or were never delivered, in order."""
+        for each in self.ranges:
+            if each.state is AVAILABLE and each.first < upto:
+                yield Free(each.first, min(each.end, upto), each.count)
+        if self.end < upto:
+            yield Free(self.end, upto, 0)
+
+    def is_held(self, first: int, end: int, holder: Holder) -> bool:
+        """Whether this member has acquired all these records, as far as they are in flight."""
+        if end > self.end:
+            return False
+        return all(
+            each.lock is not None and each.lock.holder is holder for each in self.within(first, end)
+        )
+
+    def within(self, first: int, end: int) -> list[Range]:
+        """The ranges of exactly these offsets, without those before the start. Offsets beyond the
+        end are added as available. Call `tidy` when the ranges have been changed."""
+        if end <= self.start:
+            return []
+        if end > self.end:
+            self.ranges.append(Range(self.end, end))
+        return self.ranges[self._split(max(first, self.start)) : self._split(end)]
+
+    def _split(self, offset: int) -> int:
+        """Let a range begin at this offset, unless it is the end. Returns its index."""
+        index = bisect_right(self.ranges, offset, key=_FIRST) - 1
+        found = self.ranges[index]
+        if offset == found.first:
+            return index
+        if offset < found.end:
+            self.ranges.insert(index + 1, msgspec.structs.replace(found, first=offset))
+            found.end = offset
+        return index + 1
+
+    def tidy(self) -> None:
+        """Move the start past final records, and join equal ranges."""
+        joined: list[Range] = []
+        for each in self.ranges:
+            if not joined:
+                if each.state in FINAL:
+                    self.start = each.end
+                    continue
+            else:
+                last = joined[-1]
+                if last.state is each.state and last.count == each.count and last.lock is each.lock:
+                    last.end = each.end
+                    continue
+            joined.append(each)
+        self.ranges = joined
+
+    def cut(self, end: int) -> None:
+        """Forget the records from `end` on, which the log has lost. No record may be acquired."""
+        if end < self.end:
+            self.ranges = self.within(self.start, end)
+            self.start = min(self.start, end)

@@ -1,0 +1,423 @@
+"""One share-partition, for as long as this broker leads its partition in one leader epoch.
+
+    available --a fetch--> acquired --accept--> acknowledged
+        ^                   |    `----reject, or a gap--> archived
+        |                   |                                ^
+        `--- release, the lock expires, the session ends ----' after the last permitted delivery
+
+A change applies in memory at once, and is never taken back. The whole state is then sent to the
+share coordinator, again until that has stored it. An acknowledgement is answered after that.
+
+A fetch gets records only when the coordinator has *confirmed* the state since the fetch arrived, by
+answering a read or a write. A leader that has been replaced without knowing it, or whose group was
+reset, therefore delivers nothing (SHR-2, SHR-8). Usually this costs nothing, because the fetch
+carries acknowledgements, which are stored anyway.
+
+Based on KIP-932, KIP-1222 and Kafka's SharePartition.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from kcluster.config.groups import reset_duration_ms
+from kcluster.core import traces
+from kcluster.core.broker.shares.in_flight import (
+    ACKNOWLEDGED,
+    ACQUIRED,
+    ARCHIVED,
+    AVAILABLE,
+    FINAL,
+    Free,
+    Holder,
+    InFlight,
+    Lock,
+    Range,
+)
+from kcluster.core.broker.shares.selection import Wanted, select
+from kcluster.core.coordinators.shard import CommitTimeout, Done
+from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
+from kcluster.core.frequency import Frequency
+from kcluster.core.log import ages
+from kcluster.core.traces import Returned
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import member_name
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+from kcluster.wire.messages.share_fetch import AcquiredRecords
+from kcluster.wire.share_commands import Command, Read, Result, ShareKey, Write
+from kcluster.wire.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.shares.state_topic import StateTopic
+    from kcluster.core.broker.unsettled import Retried, Unsettled
+    from kcluster.core.coordinators.groups.share.settings import ShareSettings
+    from kcluster.core.purgatory import Deadlines
+    from kcluster.core.replication.replica import Replica
+    from kcluster.core.turn import Span, Turn
+
+DOUBT_MS: Final = 30_000
+"""A state that was not confirmed for so long is confirmed again, even if it has nothing to deliver.
+Its group may have been reset while a member was away and kept its session."""
+
+
+class Context(msgspec.Struct):
+    """What all share-partitions of a broker use."""
+
+    unsettled: Unsettled
+    states: StateTopic
+    deadlines: Deadlines
+    locks: Deadlines
+    """These deadlines are postponed when the broker has stood still, so that acknowledgements that
+    have arrived meanwhile are served first."""
+    write_timeout_ms: int
+    settings_of: Callable[[str], ShareSettings]
+    unused: Callable[[SharePartition], None]
+    """Called when a share-partition has nothing that is not stored, and no member reads it."""
+    moments: Iterator[int] = msgspec.field(default_factory=lambda: itertools.count(1))
+    """Rising numbers, which order the requests and changes also within one turn."""
+    traced: tuple[Frequency, Frequency] = msgspec.field(
+        default_factory=lambda: (Frequency(), Frequency())
+    )
+    """These limit the traces of records that are available again, and of archived ones."""
+
+
+class Run(NamedTuple):
+    """Consecutive offsets that a member acknowledges in the same way."""
+
+    first: int
+    end: int
+    kind: int
+
+
+class Delivery(NamedTuple):
+    acquired: list[AcquiredRecords]
+    spans: list[Span]
+    records: int
+    size: int
+
+
+class SharePartition:
+    def __init__(self, context: Context, key: ShareKey, replica: Replica) -> None:
+        assert replica.leader is not None
+        self._context = context
+        self.key = key
+        self.replica = replica
+        self.leader = replica.leader
+        self.readers: set[Holder] = set()
+        """The members whose sessions have this partition."""
+        self.fetches: dict[Retried, None] = {}
+        """The fetches that wait for a change."""
+        self._snapshot: ShareSnapshotValue | None = None
+        """The state as it was read, with the epoch of the last write; None until it is read."""
+        self.flight: InFlight | None = None
+        """None until the state is read and has a start offset."""
+        self.is_closed = False
+        """Whether the partition has a leader with a higher epoch, or nobody uses this object."""
+        self.is_failing = False
+        """Whether the last command to the coordinator has failed."""
+
+        self._is_asking = False
+        self._confirmed = 0
+        """The moment at which the last successful command was sent."""
+        self._confirmed_ms = 0
+        self._changed = 0
+        """The moment of the last change that has to be stored."""
+        self._doubted = 0
+        """No record is delivered until a command after this moment has succeeded."""
+        self._awaited = 0
+        """A command has to be sent after this moment."""
+        self._commits: list[tuple[int, CommitTimeout]] = []
+        """The acknowledgements that wait until the change of their moment is stored."""
+
+    @property
+    def settings(self) -> ShareSettings:
+        return self._context.settings_of(self.key.group)
+
+    # --- readers --------------------------------------------------------------------------
+
+    def add_reader(self, holder: Holder) -> None:
+        """A member begins to read. The group may have been reset before it joined."""
+        self.readers.add(holder)
+        self._doubted = next(self._context.moments)
+
+    def remove_reader(self, holder: Holder) -> None:
+        self.readers.discard(holder)
+        self._end_if_unused()
+
+    def _end_if_unused(self) -> None:
+        is_stored = self._changed <= self._confirmed and not self._is_asking
+        if is_stored and not self.readers and not self._locks():
+            self.is_closed = True
+            self._context.unused(self)
+
+    def close(self, turn: Turn) -> None:
+        """This broker no longer leads the partition in this epoch."""
+        self.is_closed = True
+        self._forget(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+    def _forget(self, turn: Turn, error: ErrorCode) -> None:
+        """Drop the state in memory. Acknowledgements that are not stored yet get this error."""
+        for lock in self._locks():
+            self._stop(lock)
+        self._snapshot = self.flight = None
+        self._changed = self._confirmed = 0
+        self._answer_commits(turn, next(self._context.moments), error)
+        self._wake()
+
+    def _wake(self) -> None:
+        for fetch in self.fetches:
+            self._context.unsettled.wake(fetch)
+
+    # --- fetching -------------------------------------------------------------------------
+
+    def free(self, turn: Turn) -> list[Free]:
+        """The records that a member could acquire now. Raises CorruptLogError."""
+        if self.flight is None and self._snapshot is not None:
+            self._choose_start(turn)
+        flight = self.flight
+        if flight is None:
+            return []
+        log_start = self.replica.log.log_start_offset
+        if flight.start < log_start:
+            self._archive([(first, end) for first, end, _ in flight.free(log_start)])
+        return list(flight.free(min(self._readable_end(), self.window_end(flight))))
+
+    def window_end(self, flight: InFlight) -> int:
+        """The first offset that may not be in flight yet (SHR-6)."""
+        return flight.start + self.settings.lock_limit
+
+    def _readable_end(self) -> int:
+        log = self.replica.log
+        return log.last_stable_offset if self.settings.is_read_committed else log.high_watermark
+
+    def _choose_start(self, turn: Turn) -> None:
+        """Choose the start offset by `share.auto.offset.reset`. It is stored before a fetch is
+        answered, because a new leader would otherwise choose a later one (SHR-3)."""
+        log, reset = self.replica.log, self.settings.offset_reset
+        start = log.log_start_offset
+        if reset != "earliest":
+            if not self.leader.is_high_watermark_known:
+                return
+            start = self._readable_end()
+            duration_ms = reset_duration_ms(reset)
+            if duration_ms is not None:
+                timestamp = ages.timestamp_at(log, turn, turn.wall_ms - duration_ms)
+                found = log.offset_for_timestamp(max(timestamp, 0))
+                start = min(start, found[0]) if found is not None else start
+        self.flight = InFlight(start)
+        self._doubted = self._change()
+
+    def is_doubtful(self, turn: Turn) -> bool:
+        """Whether the state has to be confirmed even if it has nothing to deliver."""
+        return self._confirmed <= self._doubted or turn.now_ms - self._confirmed_ms > DOUBT_MS
+
+    def is_confirmed(self, since: int) -> bool:
+        """Whether the coordinator has confirmed the state after this moment."""
+        return self._confirmed > max(since, self._doubted)
+
+    def confirm(self, since: int) -> None:
+        """Let the coordinator confirm the state after this moment. `fetches` are woken then."""
+        self._awaited = max(self._awaited, since, self._doubted)
+        self._context.unsettled.wake(self)
+
+    def acquire(self, holder: Holder, free: Sequence[Free], wanted: Wanted, turn: Turn) -> Delivery:
+        """Lock some of the `free` records for a member. Raises CorruptLogError."""
+        flight, log = self.flight, self.replica.log
+        assert flight is not None
+        found = select(log, free, flight.end, wanted, self.settings)
+        spans = [
+            span
+            for first, end in found.batches
+            for span in log.read(max(first, log.log_start_offset), found.size, end).spans
+        ]
+        acquired = []
+        if found.acquired:
+            lock = self._new_lock(holder, turn)
+            for first, end in found.acquired:
+                for each in flight.within(first, end):
+                    each.state, each.count, each.lock = ACQUIRED, each.count + 1, lock
+                    acquired.append(AcquiredRecords(each.first, each.end - 1, each.count))
+            lock.records = found.records
+        self._archive(found.skipped)
+        return Delivery(acquired, spans, found.records, found.size)
+
+    def _archive(self, offsets: Sequence[tuple[int, int]]) -> None:
+        """Archive available records that cannot be delivered."""
+        assert self.flight is not None
+        for first, end in offsets:
+            for each in self.flight.within(first, end):
+                each.state = ARCHIVED
+        if offsets:
+            self._change()
+
+    # --- acknowledgements and locks -------------------------------------------------------
+
+    def acknowledge(self, holder: Holder, runs: Sequence[Run], turn: Turn, done: Done) -> None:
+        """Apply all of a member's acknowledgements, and call `done` when they are stored. Raises
+        ApiError when none was applied. Those of records before the start offset are ignored."""
+        flight = self.flight
+        if flight is None or not all(flight.is_held(first, end, holder) for first, end, _ in runs):
+            raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
+        renewed: Lock | None = None
+        for first, end, kind in runs:
+            for each in flight.within(first, end):
+                if kind == AcknowledgeType.RENEW:
+                    self._unlock(each, ACQUIRED)
+                    each.lock = renewed = renewed or self._new_lock(holder, turn)
+                    renewed.records += each.end - each.first
+                elif kind == AcknowledgeType.ACCEPT:
+                    self._unlock(each, ACKNOWLEDGED)
+                elif kind == AcknowledgeType.GAP:
+                    self._unlock(each, ARCHIVED)
+                else:
+                    is_rejected = kind == AcknowledgeType.REJECT
+                    self._return(
+                        each, Returned.REJECTED if is_rejected else Returned.RELEASED, turn
+                    )
+        if all(run.kind == AcknowledgeType.RENEW for run in runs):
+            flight.tidy()
+            done(turn, ErrorCode.NONE)
+            return
+        commit = CommitTimeout(done)
+        self._context.deadlines.add(turn, self._context.write_timeout_ms, commit)
+        self._commits.append((self._change(), commit))
+
+    def _locks(self) -> dict[Lock, None]:
+        ranges = self.flight.ranges if self.flight is not None else ()
+        return {each.lock: None for each in ranges if each.lock is not None}
+
+    def _new_lock(self, holder: Holder, turn: Turn) -> Lock:
+        duration_ms = self.settings.lock_duration_ms
+        lock = Lock(holder, turn.now_ms + duration_ms, self.give_back)
+        holder.locks[lock] = None
+        self._context.locks.add(turn, duration_ms, lock)
+        return lock
+
+    def _stop(self, lock: Lock) -> None:
+        self._context.locks.remove(lock)
+        del lock.holder.locks[lock]
+
+    def give_back(self, lock: Lock, cause: str, turn: Turn) -> None:
+        """End a lock whose records the member has not acknowledged (SHR-4, SHR-9)."""
+        assert self.flight is not None
+        for each in self.flight.ranges:
+            if each.lock is lock:
+                self._return(each, cause, turn)
+        self._change()
+
+    def _return(self, held: Range, cause: str, turn: Turn) -> None:
+        """Make acquired records available, or archive them."""
+        assert held.lock is not None
+        holder, limit = held.lock.holder, self.settings.delivery_limit
+        is_archived = cause == Returned.REJECTED or held.count >= limit
+        self._unlock(held, ARCHIVED if is_archived else AVAILABLE)
+        if self._context.traced[is_archived].allows(turn.now_ms):
+            member = traces.clipped(member_name(holder.member_id, holder.client_id, None))
+            turn.trace(
+                traces.RecordsReturned(
+                    *self.replica.tp, traces.clipped(self.key.group), held.first, held.end - 1,
+                    held.count, limit, member, cause, is_archived,
+                )
+            )  # fmt: skip
+
+    def _unlock(self, held: Range, state: DeliveryState) -> None:
+        lock = held.lock
+        assert lock is not None
+        held.state, held.lock = state, None
+        lock.records -= held.end - held.first
+        if not lock.records:
+            self._stop(lock)
+
+    # --- the share coordinator ------------------------------------------------------------
+
+    def _change(self) -> int:
+        """The ranges have changed, and have to be stored. Returns the moment of this change."""
+        assert self.flight is not None
+        self.flight.tidy()
+        self._changed = next(self._context.moments)
+        self.confirm(self._changed)
+        self._wake()  # more records may be free (SHR-10)
+        return self._changed
+
+    def retry(self, turn: Turn) -> None:
+        """Send a command if one is awaited. It has all changes of this turn. Only one is under way
+        at a time."""
+        if self._is_asking or self.is_closed or self._confirmed > self._awaited:
+            return
+        self._is_asking = True
+        moment = next(self._context.moments)
+        command = self._command()
+        self._context.states.ask(
+            turn, command, lambda later, result: self._answered(later, moment, result)
+        )
+
+    def _command(self) -> Command:
+        epoch = self.leader.leader_epoch
+        if self._snapshot is None or self.flight is None:
+            return Read(self.key, epoch)
+        flight = self.flight
+        self._snapshot = msgspec.structs.replace(
+            self._snapshot,
+            snapshot_epoch=(self._snapshot.snapshot_epoch + 1) % SNAPSHOT_EPOCHS,
+            start_offset=flight.start,
+            delivery_complete_count=sum(
+                each.end - each.first for each in flight.ranges if each.state in FINAL
+            ),
+            state_batches=flight.stored(),
+            writer_epoch=epoch,
+        )
+        return Write(self.key, self._snapshot)
+
+    def _answered(self, turn: Turn, moment: int, result: Result) -> None:
+        self._is_asking = False
+        if self.is_closed:
+            return
+        error = result.error
+        # The state of a group that was reset can be read at once.
+        self.is_failing = error not in (ErrorCode.NONE, ErrorCode.FENCED_STATE_EPOCH)
+        if not error:
+            if result.snapshot is not None:
+                self._load(result.snapshot)
+            self._confirmed, self._confirmed_ms = moment, turn.now_ms
+            self._answer_commits(turn, moment, ErrorCode.NONE)
+        elif error == ErrorCode.FENCED_LEADER_EPOCH:
+            self.close(turn)
+        elif error in (ErrorCode.FENCED_STATE_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND):
+            self._forget(turn, ErrorCode.INVALID_RECORD_STATE)
+        elif self.flight is not None:
+            # The write may still arrive. It is outdated only when a later one has succeeded.
+            self._changed = max(self._changed, moment)
+            self._commits = [each for each in self._commits if each[1].done is not None]
+        # A failed read is only repeated for fetches that still wait, and ask for it.
+        if self._changed > self._confirmed or (not error and self._awaited > moment):
+            self._context.unsettled.wake(self)
+        else:
+            self._end_if_unused()
+        self._wake()
+
+    def _answer_commits(self, turn: Turn, before: int, error: ErrorCode) -> None:
+        ended = [commit for moment, commit in self._commits if moment < before]
+        del self._commits[: len(ended)]
+        for commit in ended:
+            self._context.deadlines.remove(commit)
+            commit.end(turn, error)
+
+    def _load(self, snapshot: ShareSnapshotValue) -> None:
+        """Take over the stored state, as far as the log still has the records that it is about.
+
+        After an unclean election, the log may have other records at these offsets. Kafka 4.3 skips
+        them."""
+        self._snapshot = snapshot
+        if snapshot.start_offset == NO_START:
+            return
+        log = self.replica.log
+        _, end = log.epochs.end_offset_for_client(snapshot.writer_epoch, log.log_end_offset)
+        end = end if end >= 0 else log.log_end_offset
+        self.flight = InFlight(snapshot.start_offset, snapshot.state_batches)
+        if end < self.flight.end:
+            self.flight.cut(end)
+            self._doubted = self._change()

@@ -1,0 +1,114 @@
+"""Chooses the records of a share-partition for one fetch, by the headers of the log's batches.
+
+A member gets whole batches, and acquires the free records in them. So it may acquire more records
+than it asked for, unless it wants a strict limit (KIP-1206).
+
+Batches that have nothing for members are skipped: markers, batches that compaction has emptied
+(SHR-11), and with read_committed those of aborted transactions. Offsets that compaction has removed
+from other batches are acquired, and the member acknowledges them as gaps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records import CONTROL, TRANSACTIONAL
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.shares.in_flight import Free
+    from kcluster.core.coordinators.groups.share.settings import ShareSettings
+    from kcluster.core.log.partition_log import PartitionLog
+    from kcluster.core.log.transaction_index import AbortedTransaction
+
+Offsets = list[tuple[int, int]]
+"""(first offset, exclusive end) of each run of offsets, in order."""
+
+
+class Wanted(NamedTuple):
+    """How much a fetch still wants."""
+
+    records: int
+    size: int
+    is_strict: bool
+    """Whether `records` must not be exceeded."""
+    is_first: bool
+    """The fetch has no records yet, so it gets one batch even if that exceeds `size` (KIP-74)."""
+
+
+class Selection(msgspec.Struct):
+    acquired: Offsets = []
+    skipped: Offsets = []
+    batches: Offsets = []
+    """The batches that contain the acquired records."""
+    records: int = 0
+    size: int = 0
+
+
+def select(
+    log: PartitionLog, free: Iterable[Free], known_end: int, wanted: Wanted, settings: ShareSettings
+) -> Selection:
+    """Choose among the `free` records, the oldest first. Records from `known_end` on have never
+    been in flight. Raises CorruptLogError."""
+    found = Selection()
+    for first, end, deliveries in free:
+        most = few_records(deliveries, end - first, settings.delivery_limit)
+        if most and found.records:
+            break
+        limit = min(wanted.records, most or wanted.records)
+        aborted = log.aborted_transactions(first, end) if settings.is_read_committed else ()
+        for header in log.headers(first, end):
+            base, after = header[Field.BASE_OFFSET], last_offset_of(header) + 1
+            low, high = max(base, first), min(after, end)
+            if is_void(header, aborted):
+                # An empty batch may stand for millions of offsets, which are skipped at once.
+                _add(found.skipped, low, after if low >= known_end else high)
+                continue
+            if not found.batches or found.batches[-1][1] < after:
+                size = found.size + size_of(header)
+                if size > wanted.size and (found.size or not wanted.is_first):
+                    return found
+                found.size = size
+                _add(found.batches, base, after)
+            if most or wanted.is_strict:
+                high = min(high, low + limit - found.records)
+            _add(found.acquired, low, high)
+            found.records += high - low
+            if found.records >= limit:
+                return found
+        if most and found.records:
+            break
+    return found
+
+
+def few_records(deliveries: int, count: int, limit: int) -> int:
+    """How many of `count` records with so many deliveries a fetch gets, with no others of their
+    partition; 0 when there is no such limit.
+
+    From half the delivery limit on, each attempt has fewer records, and the last one a single
+    record. So a record that makes its member fail does not take others with it (KAFKA-17541)."""
+    half = max(2, (limit + 1) // 2)
+    if deliveries < half:
+        return 0
+    return 1 if deliveries >= limit - 1 else max(1, count >> deliveries - half + 1)
+
+
+def is_void(header: Header, aborted: Sequence[AbortedTransaction]) -> bool:
+    """Whether a batch has nothing for members."""
+    attributes = header[Field.ATTRIBUTES]
+    if attributes & CONTROL or not header[Field.RECORD_COUNT]:
+        return True
+    return bool(attributes & TRANSACTIONAL) and any(
+        each.producer_id == header[Field.PRODUCER_ID]
+        and each.first_offset <= header[Field.BASE_OFFSET] < each.last_offset
+        for each in aborted
+    )
+
+
+def _add(runs: Offsets, first: int, end: int) -> None:
+    if runs and runs[-1][1] == first:
+        first = runs.pop()[0]
+    runs.append((first, end))

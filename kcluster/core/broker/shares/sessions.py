@@ -1,0 +1,59 @@
+"""The share session of one member on this broker: the partitions that it reads, and its locks.
+
+    epoch 0       ShareFetch opens the session. If one is open, the member keeps its records.
+    1, 2, ...     Each further request has the next epoch, and names the partitions that changed.
+    -1            The request closes the session, and the member's records are released.
+
+The end of the connection that opened a session also closes it. A broker never asks whether the
+member is still in its group. Based on KIP-932 and Kafka's SharePartitionManager.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Protocol
+
+from kcluster.core.broker.shares.in_flight import Holder
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.errors import ApiError, ErrorCode
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connection import Connection
+    from kcluster.core.purgatory import Later
+
+OPENS: Final = 0
+CLOSES: Final = -1
+_LAST_EPOCH: Final = 2**31 - 1
+
+
+class WaitingFetch(Protocol):
+    def hurry(self, connection: Connection | None = None) -> None:
+        """Do not wait for new records any longer. With a `connection`, only if the fetch has
+        arrived on it."""
+
+
+class Session(Holder):
+    def __init__(self, group_id: str, member_id: str, client_id: str) -> None:
+        super().__init__(member_id, client_id)
+        self.group_id = group_id
+        self.connection = 0
+        """The number of the connection that opened it."""
+        self.epoch = OPENS
+        """The epoch of the last request."""
+        self.partitions: dict[Part, None] = {}
+        """Those that have waited longest for a delivery come first."""
+        self.fetch: WaitingFetch | None = None
+        """The only fetch that may acquire records for the member."""
+        self.idleness: Later | None = None
+        """Ends a session on ZeroMQ, where nobody reports the end of a connection."""
+
+    def advance(self, epoch: int) -> None:
+        """Take the epoch of a further request. Raises ApiError when it is not the next one."""
+        if epoch not in (self.epoch % _LAST_EPOCH + 1, CLOSES):
+            raise ApiError(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
+        self.epoch = epoch
+
+    def replace_fetch(self, fetch: WaitingFetch | None) -> None:
+        """Let a waiting fetch be answered without records."""
+        if self.fetch is not None:
+            self.fetch.hurry()
+        self.fetch = fetch

@@ -1,0 +1,238 @@
+"""The share sessions and share-partitions of this broker, and what share groups use of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core.broker import leadership
+from kcluster.core.broker.shares import status
+from kcluster.core.broker.shares.in_flight import InFlight
+from kcluster.core.broker.shares.partition import Context, SharePartition
+from kcluster.core.broker.shares.sessions import OPENS, Session
+from kcluster.core.broker.shares.state_topic import StateTopic
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.share.settings import ShareSettings, settings_of
+from kcluster.core.metadata.features import SHARE_VERSION, levels
+from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
+from kcluster.core.purgatory import Deadlines, Later
+from kcluster.core.traces import Returned
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.limits import LIMITS
+from kcluster.model import NO_EPOCH, TopicId
+from kcluster.wire.share_commands import Command, Result, ShareKey
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connection import Connection
+    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.replication.replica import Replica
+    from kcluster.core.turn import Turn
+    from kcluster.wire.monitoring import SharePartitionState
+
+IDLE_MS: Final = 60_000
+"""A session on ZeroMQ ends when it has had no request for this time and the lock duration."""
+
+
+class Shares:
+    """It implements `core.coordinators.groups.share.table.Broker`."""
+
+    def __init__(
+        self,
+        known: Known,
+        unsettled: Unsettled,
+        deadlines: Deadlines,
+        locks: Deadlines,
+        states: StateTopic,
+    ) -> None:
+        self.known = known
+        self.states = states
+        timeout_ms = known.settings.int("share.coordinator.write.timeout.ms")
+        self.context = Context(
+            unsettled, states, deadlines, locks, timeout_ms, self.settings_of, self._drop
+        )
+        self.sessions: dict[tuple[str, str], Session] = {}
+        """By group id and member id."""
+        self._session_partitions = 0
+        """The number of partitions in all sessions."""
+        self._partitions: dict[Part, dict[str, SharePartition]] = {}
+        """By partition and group id."""
+        self._settings: dict[str | None, ShareSettings] = {}
+        """By group id. All groups without settings of their own share those under None."""
+
+    # --- for the group coordinator --------------------------------------------------------
+
+    @property
+    def image(self) -> ClusterImage:
+        return self.known.image
+
+    def ask_all(
+        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    ) -> None:
+        self.states.ask_all(turn, commands, done)
+
+    def settings_of(self, group_id: str) -> ShareSettings:
+        own = self.known.image.configs.get((GROUP_RESOURCE, group_id))
+        name = group_id if own else None
+        found = self._settings.get(name)
+        if found is None:
+            found = self._settings[name] = settings_of(self.known.settings, own or {})
+        return found
+
+    def settings_changed(self) -> None:
+        self._settings.clear()
+
+    def check_enabled(self) -> None:
+        """Raises ApiError when the feature `share.version` is turned off, as Kafka does."""
+        if not levels(self.known.image.features).get(SHARE_VERSION):
+            text = f"Share groups are turned off: the feature {SHARE_VERSION} has the level 0."
+            raise ApiError(ErrorCode.UNSUPPORTED_VERSION, text)
+
+    # --- sessions -------------------------------------------------------------------------
+
+    def session_of(
+        self,
+        connection: Connection,
+        group_id: str | None,
+        member_id: str | None,
+        epoch: int,
+        turn: Turn,
+    ) -> Session:
+        """The session that a request with this epoch opens or continues. Raises ApiError."""
+        self.check_enabled()
+        if not group_id or not member_id:
+            raise ApiError(ErrorCode.INVALID_REQUEST, "GroupId and MemberId can't be empty.")
+        session = self.sessions.get((group_id, member_id))
+        if epoch == OPENS:
+            session = session or self._new_session(group_id, member_id, connection)
+            session.epoch, session.connection = OPENS, connection.number
+            session.replace_fetch(None)
+            self.forget(session, list(session.partitions))
+        elif session is None:
+            raise ApiError(ErrorCode.SHARE_SESSION_NOT_FOUND)
+        else:
+            session.advance(epoch)
+        self._watch(session, turn)
+        return session
+
+    def _new_session(self, group_id: str, member_id: str, connection: Connection) -> Session:
+        if len(self.sessions) >= self.known.settings.int("group.share.max.share.sessions"):
+            raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED)
+        session = Session(group_id, member_id, connection.client_id or "")
+        self.sessions[group_id, member_id] = session
+        return session
+
+    def _watch(self, session: Session, turn: Turn) -> None:
+        if session.idleness is not None:
+            self.context.locks.remove(session.idleness)
+        if session.connection < 0:
+            session.idleness = Later(lambda later: self.close(session, later))
+            wait_ms = self.settings_of(session.group_id).lock_duration_ms + IDLE_MS
+            self.context.locks.add(turn, wait_ms, session.idleness)
+
+    def add(self, session: Session, parts: Iterable[Part], turn: Turn) -> None:
+        """Add partitions to a session. If there are too many, close it and raise ApiError."""
+        before = len(session.partitions)
+        session.partitions.update(dict.fromkeys(parts))
+        self._session_partitions += len(session.partitions) - before
+        if self._session_partitions > LIMITS.share_session_partitions:
+            self.close(session, turn)
+            text = "The share sessions of this broker have too many partitions."
+            raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, text)
+
+    def forget(self, session: Session, parts: Iterable[Part]) -> None:
+        """Remove partitions from a session. The member keeps the records that it has of them."""
+        for part in parts:
+            if part in session.partitions:
+                del session.partitions[part]
+                self._session_partitions -= 1
+                partition = self.find(session.group_id, part)
+                if partition is not None:
+                    partition.remove_reader(session)
+
+    def close(self, session: Session, turn: Turn) -> None:
+        """End a session, and release the records of its member (SHR-9)."""
+        del self.sessions[session.group_id, session.member_id]
+        if session.idleness is not None:
+            self.context.locks.remove(session.idleness)
+        session.replace_fetch(None)
+        for lock in list(session.locks):
+            lock.give_back(lock, Returned.SESSION_ENDED, turn)
+        self.forget(session, list(session.partitions))
+
+    def disconnected(self, number: int, turn: Turn) -> None:
+        for session in [each for each in self.sessions.values() if each.connection == number]:
+            self.close(session, turn)
+
+    # --- share-partitions -----------------------------------------------------------------
+
+    def all_partitions(self) -> Iterator[SharePartition]:
+        for by_group in self._partitions.values():
+            yield from by_group.values()
+
+    def find(self, group_id: str, part: Part) -> SharePartition | None:
+        by_group = self._partitions.get(part)
+        return by_group.get(group_id) if by_group is not None else None
+
+    def led(self, part: Part, may_read: Callable[[str], bool]) -> Replica:
+        """The replica of a partition. Raises ApiError unless this broker leads it, and `may_read`
+        allows the client to read its topic."""
+        topic_id, index = part
+        name = self.known.image.topic_names.get(topic_id)
+        if name is None:
+            raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
+        if not may_read(name):
+            raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+        replica, _ = leadership.lead(self.known, name, index, NO_EPOCH)
+        if replica.topic_id != topic_id:
+            # It belongs to a deleted topic with the same name.
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return replica
+
+    def read_by(self, session: Session, part: Part, replica: Replica) -> SharePartition:
+        """The share-partition that a session reads. Raises ApiError if it has a newer leader."""
+        partition = self.find(session.group_id, part)
+        if partition is None:
+            partition = SharePartition(self.context, ShareKey(session.group_id, *part), replica)
+            self._partitions.setdefault(part, {})[session.group_id] = partition
+        if session not in partition.readers:
+            partition.add_reader(session)
+        if partition.is_closed:
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return partition
+
+    def _drop(self, partition: SharePartition) -> None:
+        group_id, topic_id, index = partition.key
+        part = topic_id, index
+        if self.find(group_id, part) is partition:
+            del self._partitions[part][group_id]
+            if not self._partitions[part]:
+                del self._partitions[part]
+
+    def role_changed(self, replica: Replica, turn: Turn) -> None:
+        self.states.role_changed(replica, turn)
+        by_group = self._partitions.get((TopicId(replica.topic_id), replica.tp.partition), {})
+        for partition in list(by_group.values()):
+            if partition.leader is not replica.leader:
+                self._drop(partition)
+                partition.close(turn)
+
+    def describe(self, group_id: str | None, turn: Turn) -> list[SharePartitionState]:
+        """The share-partitions of one group, or of all, that this broker leads or has stored."""
+        names = self.image.topic_names
+
+        def is_wanted(key: ShareKey) -> bool:
+            return group_id in (None, key.group) and key.topic_id in names
+
+        flights = [
+            (each.key, each.flight, True)
+            for each in self.all_partitions()
+            if each.flight is not None and is_wanted(each.key)
+        ]
+        flights += [
+            (key, InFlight(stored.start_offset, stored.state_batches), False)
+            for shard in self.states.shards.values()
+            for key, stored in shard.states.items()
+            if is_wanted(key)
+        ]
+        return status.describe(flights, names, self.settings_of, turn)

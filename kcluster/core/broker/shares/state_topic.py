@@ -1,0 +1,161 @@
+"""The share coordinator of this broker, and the way to those of all brokers.
+
+    ask --> commands of this turn --ShareRequest--> received --> the shard of their partition
+    done <----------------------- ShareResponse <---------------- when they are committed
+
+The leader of a partition of `__share_group_state` coordinates the share-partitions that belong to
+it. The topic is created for the first share group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core.broker import leadership
+from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.core.broker.coordinator_topic import CoordinatorTopic
+from kcluster.core.coordinators.share_state import ShareStateShard
+from kcluster.core.purgatory import Deadlines, Later
+from kcluster.errors import ErrorCode
+from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, topic_id_text
+from kcluster.wire import bus, share_commands
+from kcluster.wire.share_commands import Command, Initialize, Result, ShareKey
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.bus_requests import BusRequests
+    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.members import Members
+    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.coordinators.shard import ShardLog
+    from kcluster.core.turn import Received, Turn
+    from kcluster.wire.messages.create_topics import CreatableTopic
+
+FAILURE_MS: Final = 25
+"""How long the result of a failed command is held back, so that it can be repeated at once."""
+
+PLACES_MAX: Final = 10_000
+"""For how many share-partitions the partition of the topic is remembered."""
+
+OnResult = Callable[["Turn", Result], None]
+Queued = list[tuple[Command, OnResult]]
+
+
+class StateTopic(CoordinatorTopic[ShareStateShard]):
+    def __init__(
+        self,
+        known: Known,
+        unsettled: Unsettled,
+        forwards: Forwards,
+        members: Members,
+        deadlines: Deadlines,
+        bus_requests: BusRequests,
+    ) -> None:
+        super().__init__(known, unsettled, forwards, SHARE_STATE_TOPIC)
+        self._members = members
+        self._deadlines = deadlines
+        self._bus_requests = bus_requests
+        self._queued: dict[int | None, Queued] = {}
+        """The commands of this turn, by partition of the topic; None while it does not exist."""
+        self._places: dict[tuple[ShareKey, int], int | None] = {}
+        """The partition of each share-partition, with the number of partitions of the topic."""
+
+    def _new_shard(self, log: ShardLog) -> ShareStateShard:
+        known = self._known
+        timeout_ms = known.settings.int("share.coordinator.write.timeout.ms")
+        return ShareStateShard(log, self._deadlines, timeout_ms, lambda: known.image)
+
+    def creatable(self) -> CreatableTopic:
+        settings = self._known.settings
+        return self._creatable(
+            settings.int("share.coordinator.state.topic.num.partitions"),
+            settings.int("share.coordinator.state.topic.replication.factor"),
+            min_insync_replicas=settings.text("share.coordinator.state.topic.min.isr"),
+            segment_bytes=settings.text("share.coordinator.state.topic.segment.bytes"),
+            unclean_leader_election_enable="false",
+        )
+
+    def _place_of(self, key: ShareKey) -> int | None:
+        """The partition that stores a state, as in Kafka's `SharePartitionKey.asCoordinatorKey`."""
+        asked = key, self.partitions()
+        if asked not in self._places:
+            if len(self._places) >= PLACES_MAX:
+                self._places.clear()
+            id = f"{key.group}:{topic_id_text(key.topic_id)}:{key.partition}"
+            self._places[asked] = self.partition_of(id)
+        return self._places[asked]
+
+    # --- sending commands -----------------------------------------------------------------
+
+    def ask(self, turn: Turn, command: Command, done: OnResult) -> None:
+        """Send a command at the end of this turn. `done` is called once, in a later turn. A command
+        without a response has the error COORDINATOR_NOT_AVAILABLE, and may have been carried
+        out."""
+        place = self._place_of(command.key)
+        if place is None and isinstance(command, Initialize):
+            self.create(turn)
+        self._queued.setdefault(place, []).append((command, done))
+        self._unsettled.wake(self)
+
+    def ask_all(
+        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    ) -> None:
+        """Like `ask`, for several commands. `done` gets their results in the same order."""
+        combined = CombinedAnswer(turn, len(commands), done)
+        for index, command in enumerate(commands):
+            self.ask(turn, command, combined.part(index))
+
+    def retry(self, turn: Turn) -> None:
+        """Send the commands of this turn: one request for each partition of the topic."""
+        queued, self._queued = self._queued, {}
+        for place, commands in queued.items():
+            self._send(turn, place, commands)
+
+    def _send(self, turn: Turn, place: int | None, queued: Queued) -> None:
+        def answered(later: Turn, payload: memoryview | None) -> None:
+            results = [Result(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
+            if payload is not None:
+                results = share_commands.decode_results(payload)
+            for (_, done), result in zip(queued, results, strict=True):
+                self._deliver(later, done, result)
+
+        leader = NO_LEADER
+        if place is not None:
+            leader, _ = leadership.current(self._known, self._members, self.name, place)
+        if leader == NO_LEADER:
+            answered(turn, None)
+        else:
+            payload = share_commands.encode([command for command, _ in queued])
+            self._bus_requests.send_commands(turn, leader, payload, answered)
+
+    def _deliver(self, turn: Turn, done: OnResult, result: Result) -> None:
+        if result.error:
+            self._deadlines.add(turn, FAILURE_MS, Later(lambda later: done(later, result)))
+        else:
+            done(turn, result)
+
+    # --- serving commands -----------------------------------------------------------------
+
+    def received(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
+        """Serve the commands of a request, which all belong to one partition of the topic."""
+        commands = share_commands.decode_commands(received.payload[0])
+        source = received.source
+
+        def respond(later: Turn, results: list[Result]) -> None:
+            response = bus.ShareResponse(message.correlation)
+            later.send(source, response, [share_commands.encode(results)])
+
+        def refuse(later: Turn, error: ErrorCode) -> None:
+            respond(later, [Result(error)] * len(commands))
+
+        place = self._place_of(commands[0].key)
+        shard = self.shards.get(place) if place is not None else None
+        if shard is None or not self._known.may_serve:
+            refuse(turn, ErrorCode.NOT_COORDINATOR)
+        else:
+            shard.serve(turn, lambda later, its: its.carry_out(later, commands, respond), refuse)
+
+    def forget_deleted_topics(self, turn: Turn) -> None:
+        for shard in self.shards.values():
+            shard.forget_deleted_topics(turn)

@@ -1,0 +1,50 @@
+"""Describes records in flight for `monitoring.DescribeShares`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core.broker.shares.in_flight import InFlight, Range
+from kcluster.wire.monitoring import SharePartitionState, ShareRange
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.share.settings import ShareSettings
+    from kcluster.core.turn import Turn
+    from kcluster.wire.share_commands import ShareKey
+
+RANGES_MAX: Final = 20_000
+"""When an answer has so many ranges, each further partition gets only `FIRST_RANGES`."""
+FIRST_RANGES: Final = 4
+
+
+def describe(
+    flights: Iterable[tuple[ShareKey, InFlight, bool]],
+    names: Mapping[bytes, str],
+    settings_of: Callable[[str], ShareSettings],
+    turn: Turn,
+) -> list[SharePartitionState]:
+    """`flights` has each share-partition with its records, and whether this broker leads it.
+    `names` has the names of topics by their ids."""
+    described = []
+    room = RANGES_MAX
+    for key, flight, is_live in flights:
+        ranges = [_range(each, turn) for each in flight.ranges[: max(room, FIRST_RANGES)]]
+        room -= len(ranges)
+        settings = settings_of(key.group)
+        described.append(
+            SharePartitionState(
+                key.group, names[key.topic_id], key.partition, flight.start, ranges,
+                settings.delivery_limit, settings.lock_limit, is_live,
+            )
+        )  # fmt: skip
+    return described
+
+
+def _range(each: Range, turn: Turn) -> ShareRange:
+    known = each.first, each.end - 1, each.state.name.lower(), each.count
+    if each.lock is None:
+        return ShareRange(*known)
+    holder = each.lock.holder
+    left_ms = max(each.lock.until_ms - turn.now_ms, 0)
+    return ShareRange(*known, holder.member_id, holder.client_id, left_ms)

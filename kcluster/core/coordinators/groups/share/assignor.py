@@ -1,0 +1,37 @@
+"""The assignor `simple`, which spreads partitions evenly over the members of a share group.
+
+With more members than partitions, all partitions get the same number of members. This follows
+Kafka's SimpleAssignor, but does not keep partitions with their members: no member gives anything up
+when a partition moves, and it may still acknowledge the records that it has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.model import TopicId
+
+SIMPLE: Final = "simple"
+
+
+def assign(
+    subscriptions: Mapping[str, Collection[TopicId]], partitions: Collection[Part]
+) -> dict[str, frozenset[Part]]:
+    """The partitions of each member. `subscriptions` has the topics of each member by its id."""
+    readers: dict[TopicId, tuple[str, ...]] = {}
+    pools: dict[tuple[str, ...], list[Part]] = {}
+    for topic, index in sorted(partitions):
+        if topic not in readers:
+            readers[topic] = tuple(sorted(id for id, its in subscriptions.items() if topic in its))
+        pools.setdefault(readers[topic], []).append((topic, index))
+    pools.pop((), None)
+    found: dict[str, set[Part]] = {id: set() for id in subscriptions}
+    for ids, parts in pools.items():
+        # The members that have least so far come first, because they may get one partition more.
+        members = sorted(ids, key=lambda each: len(found[each]))
+        sharing = -(-len(members) // len(parts))
+        for place in range(len(parts) * sharing):
+            found[members[place % len(members)]].add(parts[place // sharing])
+    return {id: frozenset(parts) for id, parts in found.items()}

@@ -1,0 +1,153 @@
+"""The state of one share group, and the records that store it in `__consumer_offsets`.
+
+Only records change the stored state, when they are appended and when the log is loaded. A share
+group never expires, and its members give nothing up: a new assignment counts at once.
+
+Based on KIP-932 and Kafka's ShareGroup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroupState
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.model import TopicId
+from kcluster.wire import share_group_records as wire
+from kcluster.wire.consumer_group_records import TopicPartition
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.shard import CommitTimeout
+    from kcluster.core.purgatory import Later
+
+Entry = tuple[wire.Key, wire.Value | None]
+"""A key with its value, or with None, which deletes it."""
+
+Subscription = wire.ShareGroupMemberMetadataValue
+
+
+class States(NamedTuple):
+    """Which partitions of a group have a state in `__share_group_state`."""
+
+    initialized: frozenset[Part] = frozenset()
+    """Only these partitions are assigned to members."""
+    initializing: frozenset[Part] = frozenset()
+    deleting: frozenset[TopicId] = frozenset()
+
+    @property
+    def is_changing(self) -> bool:
+        return bool(self.initializing or self.deleting)
+
+    @property
+    def topics(self) -> set[TopicId]:
+        """The topics that have initialized partitions."""
+        return {topic for topic, _ in self.initialized}
+
+
+class Heard(NamedTuple):
+    """The last heartbeat of a member."""
+
+    sent_epoch: int
+    told_epoch: int
+    session: Later
+    """Removes the member when its session has expired."""
+
+
+class ShareGroup:
+    protocol_type: Final = "share"
+    TYPE: Final = "share"
+
+    def __init__(self, id: str) -> None:
+        self.id = id
+        self.epoch = 0
+        self.members: dict[str, Subscription] = {}
+        self.target: dict[str, frozenset[Part]] = {}
+        """The partitions of each member, by its id."""
+        self.states = States()
+
+        # The following fields are not stored.
+        self.heard: dict[str, Heard] = {}
+        self.is_stale = True
+        """Topics or `states` may have changed since the last assignment."""
+        self.written_end = 0
+        """The end of its last record in the log (exclusive)."""
+        self.request: CommitTimeout | None = None
+        """The request of an administrator that waits until `states` has changed."""
+
+    def __repr__(self) -> str:
+        return f"ShareGroup({self.id}, {self.state.value}, epoch {self.epoch})"
+
+    @property
+    def state(self) -> ConsumerGroupState:
+        return ConsumerGroupState.STABLE if self.members else ConsumerGroupState.EMPTY
+
+    # --- entries --------------------------------------------------------------------------
+
+    def epoch_entry(self) -> Entry:
+        """The entry that begins the group's next epoch."""
+        epoch = self.epoch % 0x7FFFFFFF + 1
+        return wire.ShareGroupMetadataKey(self.id), wire.ShareGroupMetadataValue(epoch)
+
+    def member_entry(self, member_id: str, subscription: Subscription | None) -> Entry:
+        return wire.ShareGroupMemberMetadataKey(self.id, member_id), subscription
+
+    def target_entry(self, member_id: str, parts: Iterable[Part] | None) -> Entry:
+        key = wire.ShareGroupTargetAssignmentMemberKey(self.id, member_id)
+        if parts is None:
+            return key, None
+        topics = [TopicPartition(topic, indexes) for topic, indexes in by_topic(parts)]
+        return key, wire.ShareGroupTargetAssignmentMemberValue(topics)
+
+    def states_entry(self, states: States, names: Mapping[bytes, str]) -> Entry:
+        """`names` has the name of each topic by its id. Deleted topics are left out."""
+
+        def listed(parts: Iterable[Part]) -> list[wire.TopicPartitionsInfo]:
+            return [
+                wire.TopicPartitionsInfo(topic, names[topic], indexes)
+                for topic, indexes in by_topic(parts)
+                if topic in names
+            ]
+
+        value = wire.ShareGroupStatePartitionMetadataValue(
+            listed(states.initializing),
+            listed(states.initialized),
+            [wire.TopicInfo(id, names[id]) for id in sorted(states.deleting) if id in names],
+        )
+        return wire.ShareGroupStatePartitionMetadataKey(self.id), value
+
+    def tombstones(self) -> list[Entry]:
+        """The entries that delete a group without members."""
+        return [
+            (wire.ShareGroupStatePartitionMetadataKey(self.id), None),
+            (wire.ShareGroupMetadataKey(self.id), None),
+        ]
+
+    # --- replay ---------------------------------------------------------------------------
+
+    def replay(self, key: wire.Key, value: wire.Value | None) -> None:
+        match key:
+            case wire.ShareGroupMetadataKey():
+                self.epoch = cast(wire.ShareGroupMetadataValue, value).epoch if value else 0
+            case wire.ShareGroupMemberMetadataKey(_, member_id) if value is None:
+                del self.members[member_id]
+            case wire.ShareGroupMemberMetadataKey(_, member_id):
+                self.members[member_id] = cast(Subscription, value)
+            case wire.ShareGroupTargetAssignmentMemberKey(_, member_id) if value is None:
+                del self.target[member_id]
+            case wire.ShareGroupTargetAssignmentMemberKey(_, member_id):
+                target = cast(wire.ShareGroupTargetAssignmentMemberValue, value)
+                self.target[member_id] = _parts(target.topic_partitions)
+            case wire.ShareGroupStatePartitionMetadataKey() if value is not None:
+                states = cast(wire.ShareGroupStatePartitionMetadataValue, value)
+                self.states = States(
+                    _parts(states.initialized_topics),
+                    _parts(states.initializing_topics),
+                    frozenset(each.topic_id for each in states.deleting_topics),
+                )
+                self.is_stale = True
+
+
+def _parts(topics: Iterable[TopicPartition | wire.TopicPartitionsInfo]) -> frozenset[Part]:
+    return frozenset((each.topic_id, index) for each in topics for index in each.partitions)

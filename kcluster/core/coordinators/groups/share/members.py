@@ -1,0 +1,213 @@
+"""Handles ShareGroupHeartbeat, with which members join a share group, stay in it and leave.
+
+    epoch 0     The member joins, or joins again, with its subscription.
+    epoch > 0   It stays. If its epoch is not that of the group, it is told its partitions.
+    epoch -1    It leaves.
+
+When members, subscriptions or topics have changed, the heartbeat that shows it begins the group's
+next epoch, with a new assignment. The answer is sent when the group's records are committed.
+
+The rules are those of Kafka's GroupMetadataManager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core import traces
+from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, Part
+from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.share import offsets
+from kcluster.core.coordinators.groups.share.assignor import assign
+from kcluster.core.coordinators.groups.share.group import Entry, Heard, ShareGroup, Subscription
+from kcluster.core.purgatory import Later
+from kcluster.core.traces import MemberChange
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicId, member_name
+from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
+from kcluster.wire.messages.share_group_heartbeat import (
+    ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.share.table import ShareTable
+    from kcluster.core.turn import Turn
+
+INITIALIZING_MS: Final = 50
+"""The heartbeat interval while partitions wait for their state, and cannot be assigned yet."""
+
+
+def check(request: ShareGroupHeartbeatRequest) -> None:
+    """Raises ApiError with INVALID_REQUEST, and with Kafka's messages."""
+    names = {"MemberId": request.member_id, "GroupId": request.group_id, "RackId": request.rack_id}
+    problems = [
+        f"{name} can't be empty."
+        for name, text in names.items()
+        if text is not None and not text.strip()
+    ]
+    if request.member_epoch == JOINS and not request.subscribed_topic_names:
+        problems.append("SubscribedTopicNames must be set in first request.")
+    if request.member_epoch < LEAVES:
+        problems.append("MemberEpoch is invalid.")
+    if problems:
+        raise ApiError(ErrorCode.INVALID_REQUEST, problems[0])
+
+
+def heartbeat(
+    table: ShareTable,
+    request: ShareGroupHeartbeatRequest,
+    client_id: str,
+    client_host: str,
+    turn: Turn,
+    answer: Callable[[Turn, ShareGroupHeartbeatResponse], None],
+) -> None:
+    """Handle a heartbeat that has passed `check`. Raises ApiError."""
+    member_id, epoch = request.member_id, request.member_epoch
+    group = table.find(request.group_id, creates=epoch == JOINS)
+    _check_member(table, group, member_id, epoch)
+    response = ShareGroupHeartbeatResponse(member_id=member_id, member_epoch=LEAVES)
+    if epoch == LEAVES:
+        _remove(table, group, member_id, MemberChange.LEFT, turn)
+    else:
+        _stay(table, group, request, client_id, client_host, turn)
+        settings = table.broker.settings_of(group.id)
+        _renew_session(table, group, member_id, epoch, settings.session_timeout_ms, turn)
+        response.member_epoch = group.epoch
+        response.heartbeat_interval_ms = (
+            INITIALIZING_MS if group.states.is_changing else settings.heartbeat_interval_ms
+        )
+        if epoch != group.epoch or request.subscribed_topic_names is not None:
+            parts = by_topic(group.target.get(member_id, ()))
+            response.assignment = Assignment([TopicPartitions(*each) for each in parts])
+
+    def committed(later: Turn, error: ErrorCode) -> None:
+        answer(later, ShareGroupHeartbeatResponse(error_code=error) if error else response)
+
+    table.shard.when_committed(turn, group.written_end, committed)
+
+
+def loaded(table: ShareTable, turn: Turn) -> None:
+    """Begin new sessions, and finish what the previous coordinator has begun."""
+    for group in list(table.groups.values()):
+        session_ms = table.broker.settings_of(group.id).session_timeout_ms
+        for member_id in group.members:
+            _renew_session(table, group, member_id, JOINS, session_ms, turn)
+        offsets.carry_out(table, group, turn)
+
+
+def _check_member(table: ShareTable, group: ShareGroup, member_id: str, epoch: int) -> None:
+    """Raises ApiError unless the member may send a heartbeat with this epoch."""
+    if epoch == JOINS:
+        limit = table.broker.settings_of(group.id).max_size
+        if len(group.members) >= limit and member_id not in group.members:
+            text = f"The share group has reached its maximum capacity of {limit} members."
+            raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
+        if group.states.deleting:
+            # The group itself may be deleted with its offsets. The member tries again.
+            raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    elif member_id not in group.members:
+        text = f"Member {member_id} is not a member of group {group.id}."
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text)
+    elif epoch != LEAVES and not group.heard[member_id].sent_epoch <= epoch <= group.epoch:
+        raise ApiError(
+            ErrorCode.FENCED_MEMBER_EPOCH,
+            f"The share group member has the epoch {epoch}, but the group coordinator knows the "
+            f"epoch {group.heard[member_id].told_epoch}. The member must rejoin.",
+        )
+
+
+def _stay(
+    table: ShareTable,
+    group: ShareGroup,
+    request: ShareGroupHeartbeatRequest,
+    client_id: str,
+    client_host: str,
+    turn: Turn,
+) -> None:
+    member_id, names = request.member_id, request.subscribed_topic_names
+    known = group.members.get(member_id)
+    before = known or Subscription(rack_id=None)
+    topics = before.subscribed_topic_names if names is None else sorted(set(names))
+    said = Subscription(request.rack_id or before.rack_id, client_id, client_host, topics)
+    if said != known or group.is_stale:
+        change = MemberChange.SUBSCRIBED if topics != before.subscribed_topic_names else ""
+        _advance(table, group, member_id, said, change if known else MemberChange.JOINED, turn)
+
+
+def _remove(table: ShareTable, group: ShareGroup, member_id: str, change: str, turn: Turn) -> None:
+    _advance(table, group, member_id, None, change, turn)
+    table.shard.deadlines.remove(group.heard.pop(member_id).session)
+
+
+def _advance(
+    table: ShareTable,
+    group: ShareGroup,
+    member_id: str,
+    said: Subscription | None,
+    change: str,
+    turn: Turn,
+) -> None:
+    """Store the subscription of a member, or remove the member, and assign the partitions anew.
+    `change` is what the member has done, if anything. Raises ApiError."""
+    image = table.broker.image
+    known = group.members.get(member_id)
+    members = {id: its for id, its in {**group.members, member_id: said}.items() if its is not None}
+    subscriptions = {
+        id: {
+            TopicId(image.topics[name].id)
+            for name in its.subscribed_topic_names
+            if name in image.topics
+        }
+        for id, its in members.items()
+    }
+    entries = [group.member_entry(member_id, said)] if said != known else []
+    moves = _moves(group, assign(subscriptions, group.states.initialized))
+    if moves or change:
+        entries += [*moves, group.epoch_entry()]
+    missing = offsets.partitions_of(image, set().union(*subscriptions.values()))
+    missing -= group.states.initialized
+    initializes = bool(missing) and not group.states.is_changing
+    if initializes:
+        states = group.states._replace(initializing=missing)
+        entries.append(group.states_entry(states, image.topic_names))
+    if entries:
+        table.write(turn, group, entries)
+    group.is_stale = False
+    if moves or change:
+        client_id = (said or known or Subscription()).client_id
+        name = traces.clipped(member_name(member_id, client_id, None)) if change else ""
+        id = traces.clipped(group.id)
+        turn.trace(traces.ShareGroupChanged(id, group.epoch, len(members), name, change))
+    if initializes:
+        offsets.carry_out(table, group, turn)
+
+
+def _moves(group: ShareGroup, target: Mapping[str, frozenset[Part]]) -> list[Entry]:
+    """The entries that give the group this assignment."""
+    return [
+        group.target_entry(id, target.get(id))
+        for id in {**group.target, **target}
+        if group.target.get(id) != target.get(id)
+    ]
+
+
+def _renew_session(
+    table: ShareTable, group: ShareGroup, member_id: str, epoch: int, session_ms: int, turn: Turn
+) -> None:
+    """Remove the member unless it sends a heartbeat within `session_ms`. It has sent `epoch`."""
+    deadlines = table.shard.deadlines
+
+    def expired(later: Turn) -> None:
+        try:
+            _remove(table, group, member_id, MemberChange.SESSION_EXPIRED, later)
+        except ApiError:
+            # Too few replicas are in sync.
+            deadlines.add(later, offsets.AGAIN_MS, session)
+
+    if member_id in group.heard:
+        deadlines.remove(group.heard[member_id].session)
+    session = Later(expired)
+    group.heard[member_id] = Heard(epoch, group.epoch, session)
+    deadlines.add(turn, session_ms, session)

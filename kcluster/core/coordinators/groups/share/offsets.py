@@ -1,0 +1,165 @@
+"""Creates, resets and deletes the states that the share coordinator keeps for a group.
+
+    1. A record of the group lists the partitions as initializing, or the topics as deleting.
+    2. When it is committed, the share coordinators get their commands, again until all succeed.
+    3. A second record lists the partitions as initialized, or drops the topics.
+
+A new group coordinator repeats steps 2 and 3. It does not know the offsets of a reset, so it keeps
+the states as it finds them. The administrator has got no answer then, and tries again. A group
+makes one such change at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core import traces
+from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.share.group import ShareGroup, States
+from kcluster.core.coordinators.shard import CommitTimeout, Done
+from kcluster.core.purgatory import Later
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicId
+from kcluster.wire.share_commands import Command, Delete, Initialize, Result, ShareKey
+from kcluster.wire.share_state_records import NO_START
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.share.table import ShareTable
+    from kcluster.core.metadata.image import ClusterImage
+    from kcluster.core.turn import Turn
+
+AGAIN_MS: Final = 500
+"""A record of the group is tried again after this time when too few replicas are in sync."""
+
+
+def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[Part]:
+    """All partitions of those of the topics that exist."""
+    found = filter(None, map(image.topic_by_id, topics))
+    return frozenset((TopicId(topic.id), index) for topic in found for index in topic.partitions)
+
+
+# --- requests of administrators -----------------------------------------------------------
+
+
+def find_idle(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
+    """The group of this id. Raises ApiError when it has members, or is making another change."""
+    group = table.find(group_id, creates=creates)
+    if group.members:
+        raise ApiError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
+    if group.states.is_changing:
+        raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    return group
+
+
+def reset(
+    table: ShareTable, group: ShareGroup, starts: Mapping[Part, int], turn: Turn, done: Done
+) -> None:
+    """Let partitions begin at these offsets, with no record in flight. Raises ApiError."""
+    # The other partitions of a new topic get their state too. Otherwise they would later look like
+    # partitions that were added to it.
+    new_topics = {topic for topic, _ in starts} - group.states.topics
+    parts = partitions_of(table.broker.image, new_topics).union(starts)
+    _begin(table, group, States(group.states.initialized - parts, parts), turn, done)
+    carry_out(table, group, turn, starts)
+
+
+def delete(
+    table: ShareTable,
+    group: ShareGroup,
+    topics: Collection[TopicId],
+    turn: Turn,
+    done: Done,
+    *,
+    ends_group: bool = False,
+) -> None:
+    """Delete the states of these topics, and then the group if `ends_group`. Raises ApiError."""
+    kept = frozenset(part for part in group.states.initialized if part[0] not in topics)
+    _begin(table, group, States(kept, deleting=frozenset(topics)), turn, done)
+    if group.states.is_changing:
+        carry_out(table, group, turn, ends_group=ends_group)
+    else:
+        _finish(table, group, turn, ends_group=ends_group)
+
+
+def _begin(table: ShareTable, group: ShareGroup, states: States, turn: Turn, done: Done) -> None:
+    entries = [group.epoch_entry(), group.states_entry(states, table.broker.image.topic_names)]
+    table.write(turn, group, entries)
+    group.request = CommitTimeout(done)
+    table.shard.deadlines.add(turn, table.shard.commit_timeout_ms, group.request)
+
+
+# --- steps 2 and 3 ------------------------------------------------------------------------
+
+
+def carry_out(
+    table: ShareTable,
+    group: ShareGroup,
+    turn: Turn,
+    starts: Mapping[Part, int] | None = None,
+    *,
+    ends_group: bool = False,
+) -> None:
+    """Make the change that `group.states` lists, if there is one. `starts` are those of a reset."""
+    if not group.states.is_changing:
+        return
+
+    def send(later: Turn, commands: list[Command]) -> None:
+        def answered(when: Turn, results: list[Result]) -> None:
+            send(when, [each for each, its in zip(commands, results, strict=True) if its.error])
+
+        commands = [
+            each for each in commands if each.key.topic_id in table.broker.image.topic_names
+        ]
+        if commands and table.has(group):
+            table.broker.ask_all(later, commands, answered)
+        else:
+            _finish(table, group, later, ends_group=ends_group)
+
+    def committed(later: Turn, error: ErrorCode) -> None:
+        if not error:
+            send(later, _commands(table, group, starts or {}))
+
+    table.shard.log.when_committed(turn, group.written_end, committed)
+
+
+def _commands(table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]) -> list[Command]:
+    states = group.states
+    decision = (table.shard.log.leader_epoch, group.written_end)
+    known = states.topics
+    commands: list[Command] = [
+        Initialize(
+            ShareKey(group.id, *part),
+            decision,
+            starts.get(part, first_start(is_added=part[0] in known)),
+            is_reset=part in starts,
+        )
+        for part in sorted(states.initializing)
+    ]
+    deleted = partitions_of(table.broker.image, states.deleting)
+    return commands + [Delete(ShareKey(group.id, *part), decision) for part in sorted(deleted)]
+
+
+def first_start(*, is_added: bool) -> int:
+    """Where a partition without a state begins. One that was added to a topic of the group begins
+    with its first record, which Kafka 4.3 may skip (SHR-3, KAFKA-20742)."""
+    return 0 if is_added else NO_START
+
+
+def _finish(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: bool) -> None:
+    if not table.has(group):
+        return
+    states = States(group.states.initialized | group.states.initializing)
+    entry = group.states_entry(states, table.broker.image.topic_names)
+    try:
+        table.write(turn, group, group.tombstones() if ends_group else [entry])
+    except ApiError:
+        again = Later(lambda later: _finish(table, group, later, ends_group=ends_group))
+        table.shard.deadlines.add(turn, AGAIN_MS, again)
+        return
+    if ends_group:
+        del table.groups[group.id]
+        turn.trace(traces.GroupDeleted(group.id))
+    request, group.request = group.request, None
+    if request is not None:
+        table.shard.when_committed(turn, group.written_end, request.end)

@@ -1,0 +1,98 @@
+"""The share groups of one partition of `__consumer_offsets`, by id.
+
+The functions in `members.py` and `offsets.py` get it as their `table`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Protocol, cast
+
+from kcluster.core.coordinators.groups.share.group import Entry, ShareGroup
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.limits import LIMITS
+from kcluster.wire import group_records, share_group_records
+from kcluster.wire.records import Record
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.share.settings import ShareSettings
+    from kcluster.core.coordinators.shard import Shard
+    from kcluster.core.metadata.image import ClusterImage
+    from kcluster.core.turn import Turn
+    from kcluster.wire.share_commands import Command, Result
+
+
+class Broker(Protocol):
+    """What share groups use of the broker that coordinates them."""
+
+    @property
+    def image(self) -> ClusterImage: ...
+
+    def settings_of(self, group_id: str) -> ShareSettings: ...
+
+    def ask_all(
+        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    ) -> None:
+        """Send commands to the share coordinators. `done` gets the results in the same order."""
+
+
+class ShareTable:
+    def __init__(self, shard: Shard, broker: Broker, exists: Callable[[str], bool]) -> None:
+        """`exists` says whether a group of any type has an id."""
+        self.shard = shard
+        self.broker = broker
+        self._exists = exists
+        self.groups: dict[str, ShareGroup] = {}
+
+    def find(self, id: str, *, creates: bool = False) -> ShareGroup:
+        """The group of this id. If `creates`, a missing group is new, and exists from its first
+        record on. Raises ApiError with GROUP_ID_NOT_FOUND, or when there are too many groups."""
+        group = self.groups.get(id)
+        if group is not None:
+            return group
+        if self._exists(id):
+            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} is not a share group.")
+        if not creates:
+            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} not found.")
+        if len(self.groups) >= LIMITS.groups_per_shard:
+            raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many groups")
+        return ShareGroup(id)
+
+    def has(self, group: ShareGroup) -> bool:
+        """Whether this broker still coordinates the group."""
+        return self.groups.get(group.id) is group
+
+    def write(self, turn: Turn, group: ShareGroup, entries: Sequence[Entry]) -> None:
+        """Append entries as one batch, and apply them. Raises ApiError when nothing was changed."""
+        batch = [
+            Record(
+                group_records.encode_value(value) if value is not None else None,
+                group_records.encode_key(key),
+                timestamp=turn.wall_ms,
+            )
+            for key, value in entries
+        ]
+        group.written_end = self.shard.append(turn, batch, None) + len(batch)
+        self.groups[group.id] = group
+        for key, value in entries:
+            group.replay(key, value)
+
+    def replay(self, key: group_records.Key, value: group_records.Value) -> None:
+        """Apply a record of a share group while the shard is loaded."""
+        key = cast(share_group_records.Key, key)
+        if key.group_id not in self.groups:
+            self.groups[key.group_id] = ShareGroup(key.group_id)
+        self.groups[key.group_id].replay(key, cast(share_group_records.Value, value))
+
+    def topics_changed(self) -> None:
+        for group in self.groups.values():
+            group.is_stale = True
+
+    def discard(self, turn: Turn) -> None:
+        """This broker no longer coordinates the groups."""
+        for group in self.groups.values():
+            for heard in group.heard.values():
+                self.shard.deadlines.remove(heard.session)
+            if group.request is not None:
+                group.request.end(turn, ErrorCode.NOT_COORDINATOR)
+        self.groups.clear()

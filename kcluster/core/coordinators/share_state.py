@@ -1,0 +1,180 @@
+"""The share coordinator: the states of share-partitions in one partition of `__share_group_state`.
+
+It decides nothing about records. It stores the snapshots that the leaders of data partitions send,
+and refuses those that are outdated in one of three ways:
+
+    FENCED_STATE_EPOCH        the state was initialized again since the leader read it (SHR-8)
+    FENCED_LEADER_EPOCH       a leader with a higher epoch has read it (SHR-7)
+    INVALID_UPDATE_VERSION    a later snapshot of the same leader is stored
+
+A result is sent when everything that the shard has written until then is committed. Based on
+KIP-932 and Kafka's ShareCoordinatorShard.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from kcluster.core.coordinators.shard import Phase, Shard, ShardLog
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.limits import LIMITS
+from kcluster.model import NO_EPOCH
+from kcluster.wire import share_state_records as records
+from kcluster.wire.records import Record
+from kcluster.wire.share_commands import (
+    Command,
+    Decision,
+    Delete,
+    Initialize,
+    Read,
+    Result,
+    ShareKey,
+    Write,
+)
+from kcluster.wire.share_state_records import ShareSnapshotValue
+
+if TYPE_CHECKING:
+    from kcluster.core.metadata.image import ClusterImage
+    from kcluster.core.purgatory import Deadlines
+    from kcluster.core.turn import Turn
+
+SNAPSHOT_EPOCHS: Final = 1 << 31
+"""Snapshot epochs are counted modulo this number."""
+
+
+class ShareStateShard(Shard):
+    def __init__(
+        self,
+        log: ShardLog,
+        deadlines: Deadlines,
+        write_timeout_ms: int,
+        image: Callable[[], ClusterImage],
+    ) -> None:
+        super().__init__(log, deadlines)
+        self._write_timeout_ms = write_timeout_ms
+        self._image = image
+        self.states: dict[ShareKey, ShareSnapshotValue] = {}
+
+    @property
+    def commit_timeout_ms(self) -> int:
+        return self._write_timeout_ms
+
+    # --- loading and closing --------------------------------------------------------------
+
+    def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
+        found = records.decode_key(key)
+        if found is not None:
+            named = ShareKey(found.group_id, found.topic_id, found.partition)
+            self.states[named] = records.decode_value(value)
+
+    def loaded(self, turn: Turn, took_ms: int) -> None:
+        """The states need no timers."""
+
+    def discard(self, turn: Turn) -> None:
+        self.states.clear()
+
+    # --- commands -------------------------------------------------------------------------
+
+    def carry_out(
+        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    ) -> None:
+        """Carry out commands. `done` gets their results in the same order."""
+        results = []
+        for command in commands:
+            try:
+                results.append(Result(ErrorCode.NONE, self._carry_out(turn, command)))
+            except ApiError as error:
+                results.append(Result(error.code))
+
+        def committed(later: Turn, error: ErrorCode) -> None:
+            done(later, [Result(error)] * len(results) if error else results)
+
+        self.when_committed(turn, self.log.log_end_offset, committed)
+
+    def _carry_out(self, turn: Turn, command: Command) -> ShareSnapshotValue | None:
+        key = command.key
+        stored = self.states.get(key)
+        if isinstance(command, Initialize | Delete):
+            if stored is not None and _decision_of(stored) >= command.decision:
+                return None  # the command is repeated, or late
+            if isinstance(command, Initialize):
+                self._put(turn, key, self._initial(turn, command, stored))
+            elif stored is not None:
+                self._put(turn, key, None)
+            return None
+        if stored is None:
+            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
+        if isinstance(command, Write):
+            check_write(stored, command.snapshot)
+            self._put(turn, key, command.snapshot)
+            return None
+        if isinstance(command, Read):
+            self.fence(turn, key, stored, command.leader_epoch)
+        return self.states[key]
+
+    def _initial(
+        self, turn: Turn, command: Initialize, stored: ShareSnapshotValue | None
+    ) -> ShareSnapshotValue:
+        if command.key.topic_id not in self._image().topic_names:
+            raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
+        if stored is None and len(self.states) >= LIMITS.share_states_per_shard:
+            raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+        if stored is None or command.is_reset:
+            stored = ShareSnapshotValue(
+                leader_epoch=stored.leader_epoch if stored is not None else NO_EPOCH,
+                start_offset=command.start_offset,
+                delivery_complete_count=0,
+                create_timestamp=turn.wall_ms,
+            )
+        state_epoch, offset = command.decision
+        return replace(stored, state_epoch=state_epoch, decision_offset=offset)
+
+    def fence(self, turn: Turn, key: ShareKey, stored: ShareSnapshotValue, epoch: int) -> None:
+        """Store the epoch of a leader that reads a state. This is also written when it is
+        unchanged, because only a commit shows that this broker is still the coordinator."""
+        if epoch < stored.leader_epoch:
+            raise ApiError(ErrorCode.FENCED_LEADER_EPOCH)
+        self._put(turn, key, replace(stored, leader_epoch=epoch))
+
+    def _put(self, turn: Turn, key: ShareKey, snapshot: ShareSnapshotValue | None) -> None:
+        """Store a snapshot, or delete the state. Raises ApiError when nothing was changed."""
+        value = None
+        if snapshot is not None:
+            snapshot = replace(snapshot, write_timestamp=turn.wall_ms)
+            value = records.encode_value(snapshot)
+        encoded = records.encode_key(records.ShareSnapshotKey(*key))
+        self.append(turn, [Record(value, encoded, timestamp=turn.wall_ms)], None)
+        if snapshot is None:
+            del self.states[key]
+        else:
+            self.states[key] = snapshot
+
+    def forget_deleted_topics(self, turn: Turn) -> None:
+        """Delete the states of topics that no longer exist, so that the log stays bounded (SHR-12).
+        If that is not possible now, a later call does it."""
+        if self.phase is not Phase.ACTIVE:
+            return
+        topics = self._image().topic_names
+        for key in [key for key in self.states if key.topic_id not in topics]:
+            try:
+                self._put(turn, key, None)
+            except ApiError:
+                return
+
+
+def _decision_of(snapshot: ShareSnapshotValue) -> Decision:
+    return snapshot.state_epoch, snapshot.decision_offset
+
+
+def check_write(stored: ShareSnapshotValue, snapshot: ShareSnapshotValue) -> None:
+    """Raises ApiError when a snapshot is outdated."""
+    if _decision_of(snapshot) != _decision_of(stored):
+        raise ApiError(ErrorCode.FENCED_STATE_EPOCH)
+    if snapshot.leader_epoch < stored.leader_epoch:
+        raise ApiError(ErrorCode.FENCED_LEADER_EPOCH)
+    ahead = (snapshot.snapshot_epoch - stored.snapshot_epoch) % SNAPSHOT_EPOCHS
+    if not 0 < ahead < SNAPSHOT_EPOCHS // 2:
+        raise ApiError(ErrorCode.INVALID_UPDATE_VERSION)
