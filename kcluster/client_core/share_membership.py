@@ -60,7 +60,11 @@ class ShareMembership(ConsumerMembership):
     def _reconcile(self, now_ms: int) -> None:
         assert self._assignment is not None
         self.topic_ids = {topic.topic_id for topic in self._assignment.topic_partitions}
-        super()._reconcile(now_ms)
+        self.owned, is_whole = self._named(self._assignment)
+        if is_whole:
+            self._assignment = None
+        else:
+            self.exchange.refresh_soon(now_ms)
 
     def _heartbeat(self, *, says_all: bool, says_owned: bool) -> ShareGroupHeartbeatRequest:
         return ShareGroupHeartbeatRequest(

@@ -1,0 +1,361 @@
+"""A member of a share group, whose requests the tests answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
+
+from kcluster.client_core.exchange import Exchange, Outgoing
+from kcluster.client_core.explanation import Explanation
+from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, ShareSettings
+from kcluster.client_core.share_records import Acquired
+from kcluster.client_core.topic_view import Leader
+from kcluster.errors import ErrorCode, UsageError
+from kcluster.model import TopicId, TopicPartition
+from kcluster.wire.error_answers import refusal
+from kcluster.wire.messages import share_acknowledge as sa
+from kcluster.wire.messages import share_fetch as sf
+from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
+from kcluster.wire.messages.share_group_heartbeat import (
+    ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
+)
+from kcluster.wire.records import CONTROL, Record, build_batch
+
+JOBS = TopicId(b"j" * 16)
+LOCK_MS = 30_000
+GAP, ACCEPT, RELEASE, REJECT, RENEW = sa.AcknowledgeType
+
+
+def batch(offsets: Iterable[int], value: bytes = b"job", attributes: int = 0) -> bytearray:
+    records = [Record(value, offset=offset) for offset in offsets]
+    return build_batch(records, base_offset=records[0].offset, attributes=attributes)
+
+
+def acknowledged(outgoing: Any) -> list[tuple[int, ...]]:
+    """(first offset, last offset, type) of the acknowledgements in a request."""
+    return [
+        (one.first_offset, one.last_offset, *one.acknowledge_types)
+        for topic in outgoing.request.topics
+        for partition in topic.partitions
+        for one in partition.acknowledgement_batches
+    ]
+
+
+def offsets(records: list[Acquired]) -> list[int]:
+    return [each.offset for each in records]
+
+
+class Stage:
+    """A member with one partition on each broker. Broker 1 leads partition 0, and so on."""
+
+    def __init__(self, brokers: int = 1, *, joins: bool = True, **settings: Any) -> None:
+        self.exchange = Exchange([1, 2, 3])
+        self.view = self.exchange.follow("jobs", 0)
+        self.view.topic_id = JOBS
+        self.view.leaders = {index: Leader(index + 1, 0) for index in range(brokers)}
+        self.exchange.arrived(self.exchange.outgoing.pop().correlation, None, 0)
+        self.exchange.waits.open.clear()
+        self.core = ShareConsumerCore(self.exchange, "g", ["jobs"], "me", ShareSettings(**settings))
+        self.core.membership.coordination.broker = 1
+        self.now_ms = 0
+        self.heartbeats: list[ShareGroupHeartbeatRequest] = []
+        self.assigned = list(range(brokers))
+        self.core.join(0)
+        if joins:
+            assert self.sent() == []
+
+    def sent(self) -> list[Any]:
+        """The new requests of sessions. This answers heartbeats."""
+        found = []
+        while self.exchange.outgoing:
+            outgoing = self.exchange.outgoing.pop(0)
+            if isinstance(outgoing.request, ShareGroupHeartbeatRequest):
+                self.heartbeats.append(outgoing.request)
+                assignment = Assignment([TopicPartitions(JOBS, self.assigned)])
+                self.answer(outgoing, ShareGroupHeartbeatResponse(
+                    member_epoch=1, heartbeat_interval_ms=5_000, assignment=assignment,
+                ))  # fmt: skip
+            elif hasattr(outgoing.request, "share_session_epoch"):
+                found.append(outgoing)
+        return found
+
+    def answer(self, outgoing: Outgoing, response: Any) -> None:
+        self.exchange.arrived(outgoing.correlation, response, self.now_ms)
+
+    def confirm(self, outgoing: Outgoing, code: int = 0, *, as_whole: bool = False) -> None:
+        response: Any = refusal(outgoing.request.KEY, outgoing.request, code)
+        response.error_code = code if as_whole else 0
+        self.answer(outgoing, response)
+
+    def deliver(self, fetch: Outgoing, records: bytearray, *acquired: tuple[int, int, int]) -> None:
+        data = sf.PartitionData(
+            fetch.broker_id - 1,
+            records=memoryview(records),
+            acquired_records=[sf.AcquiredRecords(*each) for each in acquired],
+        )
+        topics = [sf.ShareFetchableTopicResponse(JOBS, [data])]
+        self.answer(
+            fetch, sf.ShareFetchResponse(acquisition_lock_timeout_ms=LOCK_MS, responses=topics)
+        )
+
+    def poll(self, limit: int | None = None) -> list[Acquired]:
+        return self.core.poll(self.now_ms, limit)
+
+    def fetches(self) -> list[Any]:
+        assert self.poll() == []
+        return self.sent()
+
+    def hold(self, count: int) -> list[Acquired]:
+        self.deliver(self.fetches()[0], batch(range(count)), (0, count - 1, 1))
+        return self.poll()
+
+    def commit(self) -> list[Any]:
+        self.core.commit(self.now_ms)
+        return self.sent()
+
+    def wait(self, ms: int) -> list[Any]:
+        self.now_ms += ms
+        self.core.tick(self.now_ms)
+        return self.sent()
+
+    def results(self) -> list[tuple[int, int, str]]:
+        return [(one.first_offset, one.last_offset, one.outcome.value) for one in self.core.results]
+
+
+def test_only_a_poll_fetches_and_the_next_fetch_carries_the_acknowledgements() -> None:
+    stage = Stage()
+    assert stage.wait(1_000) == []
+    stage.hold(3)
+    assert stage.sent() == []
+    stage.core.acknowledge_rest(ACCEPT, stage.now_ms)
+    [fetch] = stage.fetches()
+    assert (fetch.request.share_session_epoch, fetch.request.max_wait_ms) == (1, 0)
+    assert acknowledged(fetch) == [(0, 2, ACCEPT)]
+    stage.confirm(fetch)
+    assert stage.results() == [(0, 2, "confirmed")]
+    [fetch] = stage.fetches()
+    assert (fetch.request.max_wait_ms, fetch.request.topics) == (500, [])
+    assert stage.core.lock_ms == LOCK_MS
+
+
+def test_only_acquired_records_are_returned_and_offsets_without_one_are_gaps() -> None:
+    stage = Stage()
+    records = batch([0, 1, 2, 4, 5]) + batch([6], attributes=CONTROL) + batch([7, 8])
+    stage.deliver(stage.fetches()[0], records, (1, 4, 2), (6, 9, 1))
+    taken = stage.core.take(0)
+    assert [(each.offset, each.delivery_count) for each in taken] == [
+        (1, 2), (2, 2), (4, 2), (7, 1), (8, 1),
+    ]  # fmt: skip
+    stage.core.acknowledge_rest(ACCEPT, 0)
+    assert acknowledged(*stage.commit()) == [
+        (1, 2, ACCEPT), (3, 3, GAP), (4, 4, ACCEPT), (6, 6, GAP), (7, 8, ACCEPT), (9, 9, GAP),
+    ]  # fmt: skip
+
+
+def test_a_damaged_batch_is_rejected_and_the_others_are_returned() -> None:
+    stage = Stage()
+    damaged = batch([2, 3])
+    damaged[-1] ^= 1
+    stage.deliver(stage.fetches()[0], batch([0, 1]) + damaged + batch([4]), (0, 4, 1))
+    assert offsets(stage.poll()) == [0, 1, 4]
+    assert acknowledged(*stage.sent()) == [(2, 3, REJECT)]
+    assert [each.code for each in stage.core.problems] == [ErrorCode.CORRUPT_MESSAGE]
+
+
+def test_records_after_a_broken_header_are_released() -> None:
+    stage = Stage()
+    broken = batch([2, 3])
+    broken[16] = 9  # the magic
+    stage.deliver(stage.fetches()[0], batch([0, 1]) + broken, (0, 3, 1))
+    assert offsets(stage.poll()) == [0, 1]
+    assert acknowledged(*stage.sent()) == [(2, 3, RELEASE)]
+
+
+def test_acknowledgements_are_sent_in_order_without_another_poll() -> None:
+    stage = Stage()
+    taken = stage.hold(4)
+    for index, kind in (3, REJECT), (1, ACCEPT), (0, ACCEPT):
+        stage.core.acknowledge(taken[index], kind, 0)
+    with pytest.raises(UsageError, match="cannot be acknowledged"):
+        stage.core.acknowledge(taken[0], RELEASE, 0)
+    with pytest.raises(UsageError, match="1 record without an acknowledgement"):
+        stage.poll()
+    assert stage.wait(LINGER_MS - 1) == []
+    assert acknowledged(*stage.wait(1)) == [(0, 1, ACCEPT), (3, 3, REJECT)]
+
+
+@pytest.mark.parametrize(
+    ("code", "as_whole", "outcome", "epoch"),
+    [
+        (ErrorCode.INVALID_RECORD_STATE, False, "refused", 2),
+        (ErrorCode.NOT_LEADER_OR_FOLLOWER, False, "unknown", 2),
+        (ErrorCode.SHARE_SESSION_NOT_FOUND, True, "refused", 0),
+        (None, True, "unknown", 0),
+    ],
+)
+def test_an_acknowledgement_that_fails_is_reported_and_not_repeated(
+    code: ErrorCode | None, as_whole: bool, outcome: str, epoch: int
+) -> None:
+    stage = Stage()
+    stage.hold(2)
+    stage.core.acknowledge_rest(ACCEPT, 0)
+    [request] = stage.commit()
+    assert stage.core.unsettled == {TopicPartition("jobs", 0)}
+    if code is None:
+        stage.exchange.lost(1, 0)
+    else:
+        stage.confirm(request, code, as_whole=as_whole)
+    assert (stage.results(), stage.core.unsettled) == ([(0, 1, outcome)], set())
+    [fetch] = stage.fetches()
+    assert (fetch.request.share_session_epoch, acknowledged(fetch)) == (epoch, [])
+
+
+def test_the_records_of_a_session_that_has_ended_are_neither_returned_nor_acknowledged() -> None:
+    stage = Stage()
+    stage.deliver(stage.fetches()[0], batch(range(5)), (0, 4, 1))
+    first, second, third = stage.poll(3)
+    stage.core.acknowledge(first, ACCEPT, 0)
+    stage.commit()
+    stage.exchange.lost(1, 0)
+    stage.core.acknowledge(second, ACCEPT, 0)
+    stage.core.acknowledge(third, RENEW, 0)
+    assert stage.commit() == []
+    assert stage.results() == [(0, 0, "unknown"), (1, 1, "refused"), (2, 2, "refused")]
+    assert [each.request.share_session_epoch for each in stage.fetches()] == [0]
+
+
+def test_a_renewed_record_is_returned_again_once_the_broker_has_confirmed() -> None:
+    stage = Stage()
+    first, second = stage.hold(2)
+    stage.core.acknowledge(first, RENEW, 0)
+    stage.core.acknowledge(second, ACCEPT, 0)
+    [request] = stage.fetches()
+    assert (acknowledged(request), request.request.is_renew_ack) == ([(1, 1, ACCEPT)], False)
+    stage.confirm(request)
+    [request] = stage.fetches()
+    assert (acknowledged(request), request.request.is_renew_ack) == ([(0, 0, RENEW)], True)
+    stage.confirm(request)
+    assert stage.poll() == [first]
+
+
+def test_a_broker_without_renewal_is_reported_and_reading_goes_on() -> None:
+    stage = Stage()
+    stage.core.acknowledge(stage.hold(1)[0], RENEW, 0)
+    stage.confirm(stage.fetches()[0], ErrorCode.INVALID_REQUEST)
+    assert "does not renew locks" in str(*stage.core.problems)
+    assert isinstance(stage.fetches()[0].request, sf.ShareFetchRequest)
+
+
+def test_records_that_wait_for_half_of_their_lock_are_released() -> None:
+    stage = Stage()
+    stage.deliver(stage.fetches()[0], batch(range(5)), (0, 4, 1))
+    assert offsets(stage.poll(2)) == [0, 1]
+    assert stage.wait(LOCK_MS // 2 - 1) == []
+    assert acknowledged(*stage.wait(1)) == [(2, 4, RELEASE)]
+
+
+def test_a_strict_limit_asks_one_leader_after_another() -> None:
+    stage = Stage(3, max_records=2, is_strict=True)
+    asked = []
+    for _ in range(4):
+        [fetch] = stage.fetches()
+        assert stage.fetches() == []
+        assert (fetch.request.max_records, fetch.request.share_acquire_mode) == (2, 1)
+        asked.append((fetch.broker_id, fetch.request.max_wait_ms))
+        stage.confirm(fetch)
+    assert asked == [(1, 0), (2, 0), (3, 0), (1, 50)]
+    stage.deliver(stage.fetches()[0], batch(range(5)), (0, 4, 1))  # as in version 1
+    assert offsets(stage.poll()) == [0, 1]
+
+
+def test_requests_and_decoded_records_stay_within_the_buffer() -> None:
+    stage = Stage(2, buffer_bytes=40_000)
+    fetches = stage.fetches()
+    assert sum(each.request.max_bytes for each in fetches) == 20_000
+    records = bytearray().join(batch([offset], bytes(10_000)) for offset in range(5))
+    stage.deliver(fetches[0], records, (0, 4, 1))
+    assert offsets(stage.poll()) == [0, 1]
+
+
+def test_a_new_leader_is_asked_at_once_and_the_session_with_the_old_one_ends() -> None:
+    stage = Stage()
+    data = sf.PartitionData(
+        error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER, current_leader=sa.LeaderIdAndEpoch(2, 1)
+    )
+    response = sf.ShareFetchResponse(responses=[sf.ShareFetchableTopicResponse(JOBS, [data])])
+    stage.answer(stage.fetches()[0], response)
+    sent = [(each.broker_id, each.request.share_session_epoch) for each in stage.fetches()]
+    assert sent == [(1, -1), (2, 0)]
+
+
+def test_a_partition_that_is_no_longer_assigned_is_acknowledged_and_forgotten() -> None:
+    stage = Stage(2)
+    stage.view.leaders[1] = Leader(1, 1)
+    stage.hold(1)
+    stage.assigned = [1]
+    stage.wait(5_000)
+    stage.core.acknowledge_rest(ACCEPT, stage.now_ms)
+    [request] = stage.fetches()
+    assert isinstance(request.request, sa.ShareAcknowledgeRequest)
+    stage.confirm(request)
+    assert stage.fetches()[0].request.forgotten_topics_data == [sf.ForgottenTopic(JOBS, [0])]
+
+
+def test_a_topic_that_was_created_again_is_not_fetched_before_it_is_assigned() -> None:
+    stage = Stage()
+    stage.view.topic_id = b"n" * 16
+    assert stage.fetches() == []
+
+
+def test_a_lasting_error_is_reported_once_and_the_wait_is_explained() -> None:
+    stage = Stage()
+    for _ in range(6):
+        stage.wait(500)
+        stage.confirm(stage.fetches()[0], ErrorCode.GROUP_AUTHORIZATION_FAILED, as_whole=True)
+        assert stage.fetches() == []
+    assert [each.code for each in stage.core.problems] == [ErrorCode.GROUP_AUTHORIZATION_FAILED]
+    stage.exchange.waits.end("the cluster")
+    reason = Explanation(stage.exchange).reason(stage.now_ms)
+    assert reason == "jobs-0: broker 1 answers GROUP_AUTHORIZATION_FAILED"
+
+
+def test_close_sends_the_last_acknowledgements_ends_the_sessions_and_leaves() -> None:
+    stage = Stage(2)
+    first, waiting = stage.fetches()
+    stage.deliver(first, batch(range(2)), (0, 1, 1))
+    stage.core.acknowledge(stage.poll()[0], ACCEPT, 0)
+    stage.core.close(0)
+    [last] = stage.sent()
+    assert (last.request.share_session_epoch, acknowledged(last)) == (-1, [(0, 0, ACCEPT)])
+    assert stage.heartbeats[-1].member_epoch == -1
+    stage.confirm(waiting)
+    [other] = stage.sent()
+    assert (other.broker_id, other.request.share_session_epoch) == (2, -1)
+    stage.confirm(other)
+    assert not stage.core.is_closed
+    stage.wait(stage.core.settings.close_ms)
+    assert (stage.core.is_closed, stage.results()) == (True, [(0, 0, "unknown")])
+
+
+def test_a_member_that_does_not_poll_leaves_and_joins_again_with_the_next_poll() -> None:
+    stage = Stage(max_poll_ms=1_000)
+    stage.wait(1_000)
+    assert stage.heartbeats[-1].member_epoch == -1
+    stage.fetches()
+    assert ShareGroupHeartbeatRequest("g", "me", 0, None, ["jobs"]) in stage.heartbeats[-2:]
+
+
+def test_the_error_says_that_the_id_belongs_to_another_kind_of_group() -> None:
+    stage = Stage(joins=False)
+    stage.confirm(stage.exchange.outgoing.pop(), ErrorCode.GROUP_ID_NOT_FOUND, as_whole=True)
+    assert "not a share group" in str(stage.core.problem)
+
+
+def test_the_error_says_that_a_broker_has_no_share_groups() -> None:
+    stage = Stage(joins=False)
+    stage.core.unsupported(stage.exchange.outgoing.pop())
+    stage.wait(0)
+    assert "has no share groups" in str(stage.core.problem)
