@@ -16,6 +16,7 @@ cleanup     topic cleanup
 chaos_run   chaos run, ls and show
 top_web     top --web
 grep        the progress of consume --grep
+reading     the limits and the rate of consume; `consume_share` has consume --share
 
 The remaining files help several commands: `records` and `schema_records` for produce and consume,
 `kafka` for requests to a broker, `suggest` and `elsewhere` for corrections of wrong command lines,

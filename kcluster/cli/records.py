@@ -115,19 +115,19 @@ def format_of(template: str) -> list[str | bytes]:
     """Parse the template of `consume -f` into field letters (`str`) and the text between them
     (`bytes`). The letters are those of kcat: %t topic, %p partition, %o offset, %k key, %s value,
     %T timestamp in ms, %h headers, %K and %S the sizes of key and value, %% a percent sign.
-    UsageError for any other letter."""
+    %d is the delivery count in a share group. UsageError for any other letter."""
     parts: list[str | bytes] = []
     for index, piece in enumerate(re.split("%(.?)", template, flags=re.DOTALL)):
         if index % 2 == 0:
             parts.append(unescaped(piece))
         elif piece in ("%", ""):
             parts.append(b"%")
-        elif piece in "tpoksTKSh":
+        elif piece in "tpoksTKShd":
             parts.append(piece)
         else:
             raise UsageError(
                 f"the format has an unknown field %{piece}",
-                "known fields are %t %p %o %k %s %T %h %K %S %%",
+                "known fields are %t %p %o %k %s %T %h %K %S %d %%",
                 "kcluster consume TOPIC -f '%p %o %k %s\\n'",
                 2,
             )
@@ -160,6 +160,8 @@ def _field(letter: str, consumed: Consumed, record: Any) -> bytes:
             return b"%d" % (-1 if record.key is None else len(record.key))
         case "S":
             return b"%d" % (-1 if record.value is None else len(record.value))
+        case "d":
+            return b"%d" % getattr(consumed, "delivery_count", 1)
         case "h":
             return b",".join(b"%s=%s" % (n.encode(), v or b"") for n, v in record.headers)
     raise AssertionError(letter)

@@ -42,6 +42,8 @@ def json_line(consumed: Consumed, decoded: Mapping[str, bytes] | None = None) ->
         **content_field("key", record.key),
         **content_field("value", record.value),
     }
+    if count := getattr(consumed, "delivery_count", 0):
+        line["delivery_count"] = count
     if decoded:
         for part, text in decoded.items():
             line["key_decoded" if part == "key" else "decoded"] = msgspec.Raw(text)

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import consume
+from kcluster.cli.reading import Isolation, Reading
 from kcluster.client_core.consumer import From
+from tests.commands import kcluster
 
 
 class Clock:
@@ -38,10 +39,10 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
     monkeypatch: pytest.MonkeyPatch, rate: float
 ) -> None:
     clock = Clock()
-    monkeypatch.setattr(consume, "time", clock)
-    reading = consume._Reading(
+    monkeypatch.setattr("kcluster.cli.reading.time", clock)
+    reading = Reading(
         ["orders"], From(), "", lambda taken: None, None, rate,
-        exits_at_end=False, isolation=consume.Isolation.READ_UNCOMMITTED,
+        exits_at_end=False, isolation=Isolation.READ_UNCOMMITTED,
     )  # fmt: skip
     clock.now += 60
     consumer: Any = Full(clock)
@@ -49,3 +50,16 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
     while clock.now < 180:
         count += len(reading.poll(consumer, 100))
     assert rate * 20 - 1 <= count <= rate * 20.2 + 2
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        ("--share g -p 0", "--share and -p exclude each other"),
+        ("--share g --from 5", "--share and --from 5 exclude each other"),
+        ("--ack release", "--ack needs --share"),
+    ],
+)
+def test_options_that_do_not_fit_a_share_group_are_refused_by_name(words: str, error: str) -> None:
+    done = kcluster("consume", "jobs", *words.split())
+    assert (done.returncode, error in done.stderr) == (2, True)
