@@ -21,6 +21,7 @@ from kcluster.wire import (
     consumer_group_records,
     consumer_protocol,
     group_records,
+    share_group_records,
     transaction_records,
 )
 from kcluster.wire.api_gaps import GAPS
@@ -129,6 +130,7 @@ def test_a_message_class_agrees_with_kafkas_definition(cls: type[Message]) -> No
         group_records.GroupMetadataKey,
         group_records.GroupMetadataValue,
         *(cls for kind in consumer_group_records.KINDS for cls in kind),
+        *(cls for kind in share_group_records.KINDS for cls in kind),
     ],
     ids=lambda cls: cls.__name__,
 )

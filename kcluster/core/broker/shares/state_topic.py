@@ -32,8 +32,10 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Received, Turn
     from kcluster.wire.messages.create_topics import CreatableTopic
 
-FAILURE_MS: Final = 25
-"""How long the result of a failed command is held back, so that it can be repeated at once."""
+FIRST_PAUSE_MS: Final = 10
+LONGEST_PAUSE_MS: Final = 320
+"""The results of failed commands are held back, so that their senders may repeat them at once. The
+pause doubles while all commands for a partition of the topic fail."""
 
 PLACES_MAX: Final = 10_000
 """For how many share-partitions the partition of the topic is remembered."""
@@ -58,6 +60,8 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         self._bus_requests = bus_requests
         self._queued: dict[int | None, Queued] = {}
         """The commands of this turn, by partition of the topic; None while it does not exist."""
+        self._pauses_ms: dict[int | None, int] = {}
+        """The next pause for each partition whose last commands have all failed."""
         self._places: dict[tuple[ShareKey, int], int | None] = {}
         """The partition of each share-partition, with the number of partitions of the topic."""
 
@@ -117,8 +121,7 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
             results = [Result(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
             if payload is not None:
                 results = share_commands.decode_results(payload)
-            for (_, done), result in zip(queued, results, strict=True):
-                self._deliver(later, done, result)
+            self._deliver(later, place, [done for _, done in queued], results)
 
         leader = NO_LEADER
         if place is not None:
@@ -129,11 +132,25 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
             payload = share_commands.encode([command for command, _ in queued])
             self._bus_requests.send_commands(turn, leader, payload, answered)
 
-    def _deliver(self, turn: Turn, done: OnResult, result: Result) -> None:
-        if result.error:
-            self._deadlines.add(turn, FAILURE_MS, Later(lambda later: done(later, result)))
-        else:
-            done(turn, result)
+    def _deliver(
+        self, turn: Turn, place: int | None, takers: list[OnResult], results: list[Result]
+    ) -> None:
+        failed = []
+        for done, result in zip(takers, results, strict=True):
+            if result.error:
+                failed.append((done, result))
+            else:
+                self._pauses_ms.pop(place, None)
+                done(turn, result)
+
+        def fail(later: Turn) -> None:
+            for done, result in failed:
+                done(later, result)
+
+        if failed:
+            pause_ms = self._pauses_ms.get(place, FIRST_PAUSE_MS)
+            self._pauses_ms[place] = min(2 * pause_ms, LONGEST_PAUSE_MS)
+            self._deadlines.add(turn, pause_ms, Later(fail))
 
     # --- serving commands -----------------------------------------------------------------
 

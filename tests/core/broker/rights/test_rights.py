@@ -122,6 +122,8 @@ def test_without_rights_every_version_is_refused(stage: Stage, broker: Member, a
         request = decode(api.request, encode(example(api.request), version), version)
         if isinstance(request, ProduceRequest):
             request.acks = 1
+        if api.name in ("ShareFetch", "ShareAcknowledge"):
+            request.group_id = "g"  # without one, the request is invalid
         broker.asks(request, version)
         codes = set(errors(broker.answer())) - {0, ErrorCode.OPERATION_NOT_ATTEMPTED}
         is_silent = api.name == "DescribeLogDirs" and version < 3
