@@ -7,7 +7,7 @@ from typing import Final
 from kcluster.cli import output
 from kcluster.client_core.results import Group
 from kcluster.core.rebalance_texts import range_text, span_text
-from kcluster.model import TopicPartition, counted, first_names
+from kcluster.model import TopicPartition, counted, first_names, member_name
 from kcluster.observe import shares
 from kcluster.observe.shares import InFlight
 from kcluster.supervisor_client.control import BusClient
@@ -15,8 +15,6 @@ from kcluster.supervisor_client.find import connect
 
 RANGES_SHOWN: Final = 10
 """How many ranges of each partition are printed, unless the output is wide."""
-
-CLIENTS_SHOWN: Final = 3
 
 
 def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
@@ -32,13 +30,15 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
     for each in group.partitions:
         tp = TopicPartition(each.topic, each.partition)
         state = (states or {}).get(tp)
-        clients = [member.client_id for member in group.members if tp in member.partitions]
+        names = [
+            member_name(m.member, m.client_id, None) for m in group.members if tp in m.partitions
+        ]
         rows.append([
             *tp, each.committed, each.log_end, each.lag,
             None if state is None else shares.count(state.ranges),
-            first_names(clients, len(clients) if is_wide else CLIENTS_SHOWN) or None,
+            first_names(names, len(names) if is_wide else 1) or None,
         ])  # fmt: skip
-    columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "CLIENTS"]
+    columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "MEMBERS"]
     output.table(columns, rows, numbers=columns[1:6])
     if states is None:
         output.note("the records in flight are known only for a kcluster of this machine")

@@ -64,7 +64,8 @@ def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, St
         for response in responses
         if response is not None
         for group in response.groups
-        if not _code(group)
+        # With `share.version` 0, the other groups must still be described with their offsets.
+        if _code(group) in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_VERSION)
     }
 
 

@@ -276,6 +276,16 @@ def test_a_group_is_never_moved_back_nor_changed_while_it_has_members(
     assert result.differences == []
 
 
+def test_the_plan_names_the_share_groups_that_it_leaves_out(prod: Admin) -> None:
+    name, other = filled(prod), filled(prod)
+    prod.commit("workers", {TopicPartition(name, 0): 1}, share=True)
+    prod.commit("unrelated", {TopicPartition(other, 0): 1}, share=True)
+    printed = ok("copy", *SIDES, name, "--dry-run", "-o", "json")
+    assert "not copied: workers. " in printed
+    for group in ("workers", "unrelated"):
+        prod.delete_group(group)
+
+
 def test_a_copy_follows_new_records_partitions_topics_and_offsets(
     own_cluster: Callable[..., LiveCluster], laptop: Admin, monkeypatch: pytest.MonkeyPatch
 ) -> None:

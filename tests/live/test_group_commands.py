@@ -16,6 +16,7 @@ import pytest
 from kcluster.client.connect import over_bus, over_tcp
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
+from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.membership import MembershipSettings
 from tests.live.conftest import LiveCluster
@@ -401,3 +402,28 @@ def test_the_page_views_example_shares_its_counting_while_the_coordinator_is_kil
     assert "6,000 events" in verdict
     assert "by 2 members" in verdict
     assert "nothing is missing" in verdict
+
+
+def test_a_share_group_is_created_inspected_and_deleted(cluster: LiveCluster, topic: str) -> None:
+    name = f"{topic}-workers"
+
+    def group(*words: str) -> str:
+        return ok("group", *words, "-c", cluster.name)
+
+    with Producer(over_bus(cluster.control)) as producer:
+        producer.send(topic, b"job", partition=0)
+    group("reset", name, "--share", "--topic", topic, "--to", "earliest")
+    assert (
+        "share.delivery.count.limit"
+        in group("config", name, "-X", "share.delivery.count.limit=3").splitlines()[1]
+    )
+    with ShareConsumer(
+        cluster=cluster.name, topics=topic, group=name, acknowledgement="explicit"
+    ) as consumer:
+        [record] = consumer.poll(PATIENCE_S * 1000)
+        consumer.release(record)
+        [record] = consumer.poll(PATIENCE_S * 1000)
+        held = group("describe", name).splitlines()[-1].split()
+        assert held[:7] == [f"{topic}-0", "0", "acquired", "2", "of", "3", "kcluster"]
+        assert "offset 0: delivery 2 of 3 is with" in ok("why", f"{topic}-0", "-c", cluster.name)
+    group("delete", name)
