@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from kcluster.config.groups import reset_duration_ms
 from kcluster.core import traces
 from kcluster.core.broker.shares.in_flight import (
     ACKNOWLEDGED,
@@ -197,15 +196,14 @@ class SharePartition:
     def _choose_start(self, turn: Turn) -> None:
         """Choose the start offset by `share.auto.offset.reset`. It is stored before a fetch is
         answered, because a new leader would otherwise choose a later one (SHR-3)."""
-        log, reset = self.replica.log, self.settings.offset_reset
+        log, settings = self.replica.log, self.settings
         start = log.log_start_offset
-        if reset != "earliest":
+        if not settings.begins_at_start:
             if not self.leader.is_high_watermark_known:
                 return
             start = self._readable_end()
-            duration_ms = reset_duration_ms(reset)
-            if duration_ms is not None:
-                timestamp = ages.timestamp_at(log, turn, turn.wall_ms - duration_ms)
+            if settings.begins_ago_ms is not None:
+                timestamp = ages.timestamp_at(log, turn, turn.wall_ms - settings.begins_ago_ms)
                 found = log.offset_for_timestamp(max(timestamp, 0))
                 start = min(start, found[0]) if found is not None else start
         self.flight = InFlight(start)

@@ -273,7 +273,14 @@ def test_a_right_is_checked_for_each_partition_of_the_session() -> None:
 
 
 @pytest.mark.parametrize(
-    ("reset", "start"), [("latest", 2), ("by_duration:PT1H", 0), ("by_duration:PT1M", 2)]
+    ("reset", "start"),
+    [
+        ("latest", 2),
+        ("by_duration:PT1H", 0),
+        ("by_duration:PT1M", 2),
+        ("by_duration:Pwrong", 2),
+        ("by_duration:P99999999999D", 0),
+    ],
 )
 def test_the_start_is_stored_before_the_first_answer(reset: str, start: int) -> None:
     queue = Queue(auto_offset_reset=reset).fill(2)  # the records are 1,000 s old

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config import Settings
-from kcluster.config.groups import GROUP_SETTINGS, bounds
+from kcluster.config.groups import GROUP_SETTINGS, bounds, reset_duration_ms
 
 
 class ShareSettings(msgspec.Struct, frozen=True):
@@ -18,7 +18,9 @@ class ShareSettings(msgspec.Struct, frozen=True):
     delivery_limit: int
     lock_limit: int
     """How many records of one partition may be in flight."""
-    offset_reset: str
+    begins_at_start: bool
+    begins_ago_ms: int | None
+    """The duration of `share.auto.offset.reset=by_duration:...`."""
     is_read_committed: bool
     may_renew: bool
 
@@ -37,6 +39,11 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
     def text(name: str) -> str:
         return own.get(name) or str(GROUP_SETTINGS[name].default)
 
+    reset = text("share.auto.offset.reset")
+    try:
+        ago_ms = reset_duration_ms(reset)
+    except ValueError:
+        ago_ms = None  # Earlier releases have stored any text that begins with "by_duration:P".
     return ShareSettings(
         session_timeout_ms=number("share.session.timeout.ms"),
         heartbeat_interval_ms=number("share.heartbeat.interval.ms"),
@@ -44,7 +51,8 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
         lock_duration_ms=number("share.record.lock.duration.ms"),
         delivery_limit=number("share.delivery.count.limit"),
         lock_limit=number("share.partition.max.record.locks"),
-        offset_reset=text("share.auto.offset.reset"),
+        begins_at_start=reset == "earliest",
+        begins_ago_ms=ago_ms,
         is_read_committed=text("share.isolation.level") == "read_committed",
         may_renew=text("share.renew.acknowledge.enable") == "true",
     )
