@@ -25,7 +25,7 @@ from functools import partial
 from typing import Any, Final
 
 from kcluster.client_core.coordination import Coordination
-from kcluster.client_core.exchange import ASK_AGAIN, Exchange, Outgoing
+from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, Outgoing
 from kcluster.client_core.member import MembershipSettings, State
 from kcluster.client_core.share_membership import ShareMembership
 from kcluster.client_core.share_records import END, Acknowledged, Acquired, AcquiredBatches
@@ -432,7 +432,21 @@ class ShareConsumerCore:
     def _acknowledged(self, response: Any, answers: Answers, now_ms: int) -> None:
         if response is not None and response.acquisition_lock_timeout_ms > 0:
             self.lock_ms = response.acquisition_lock_timeout_ms
+        # The locks of a former leader have ended, so its buffered records must not be returned.
+        for partition, data in answers.items():
+            if data.error_code in NOT_THE_LEADER and not self._learns_leader(partition.tp, data):
+                self.exchange.refresh(now_ms)
         self.pump(now_ms)
+
+    def _learns_leader(self, tp: TopicPartition, data: Any) -> bool:
+        """Take the leader from the error of a partition. Returns whether it is a new one."""
+        leader = data.current_leader
+        return (
+            # With other errors, `current_leader` has its default, which is broker 0.
+            data.error_code in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
+            and leader.leader_id in self.exchange.brokers
+            and self.exchange.learn_leader(tp, leader.leader_id, leader.leader_epoch)
+        )
 
     # --- fetching
 
@@ -530,18 +544,8 @@ class ShareConsumerCore:
             elif response.error_code:
                 self._put_off(tp, ErrorCode(response.error_code), response.error_message, now_ms)
             elif data is not None and data.error_code:
-                code, leader = ErrorCode(data.error_code), data.current_leader
-                # With other errors, `current_leader` has its default, which is broker 0.
-                has_moved = code in (
-                    ErrorCode.NOT_LEADER_OR_FOLLOWER,
-                    ErrorCode.FENCED_LEADER_EPOCH,
-                )
-                if not (
-                    has_moved
-                    and leader.leader_id in self.exchange.brokers
-                    and self.exchange.learn_leader(tp, leader.leader_id, leader.leader_epoch)
-                ):
-                    self._put_off(tp, code, data.error_message, now_ms)
+                if not self._learns_leader(tp, data):
+                    self._put_off(tp, ErrorCode(data.error_code), data.error_message, now_ms)
             else:
                 if self._put_off_until_ms.pop(tp, None) is not None:
                     self.exchange.waits.end(tp)

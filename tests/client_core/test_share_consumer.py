@@ -291,6 +291,16 @@ def test_a_new_leader_is_asked_at_once_and_the_session_with_the_old_one_ends() -
     assert sent == [(1, -1), (2, 0)]
 
 
+def test_the_buffered_records_of_a_former_leader_are_not_returned() -> None:
+    stage = Stage()
+    stage.deliver(stage.fetches()[0], batch(range(5)), (0, 4, 1))
+    stage.core.acknowledge(stage.poll(1)[0], ACCEPT, 0)
+    data = sa.PartitionData(0, ErrorCode.NOT_LEADER_OR_FOLLOWER, None, sa.LeaderIdAndEpoch(2, 1))
+    topics = [sa.ShareAcknowledgeTopicResponse(JOBS, [data])]
+    stage.answer(stage.commit()[0], sa.ShareAcknowledgeResponse(responses=topics))
+    assert stage.poll() == []
+
+
 def test_a_partition_that_is_no_longer_assigned_is_acknowledged_and_forgotten() -> None:
     stage = Stage(2)
     stage.view.leaders[1] = Leader(1, 1)
