@@ -121,20 +121,21 @@ class DelayedShareFetch(Waiter):
         if session.fetch is not self or not shares.known.may_serve:
             return ready, is_confirming
         missing = self._wanted.records
-        for part in session.partitions:
+        for part, known in session.partitions.items():
+            if known is not None and known.is_quiet(turn, wants_records=missing > 0):
+                self._watch(known)
+                continue
             try:
                 replica = shares.led(part, self._may_read)
                 partition = shares.read_by(session, part, replica)
-                free = partition.free(turn) if missing > 0 or partition.flight is None else []
+                free = partition.free(turn)
             except ApiError as error:
                 errors[part] = error
                 continue
             except CorruptLogError as error:
                 errors[part] = self._context.unsettled.damaged(replica, error)
                 continue
-            if partition not in self._watched:
-                self._watched.add(partition)
-                partition.fetches[self] = partition.leader.fetches[self] = None
+            self._watch(partition)
             if partition.is_confirmed(self._arrived):
                 if free:
                     ready[part] = partition, free
@@ -145,6 +146,11 @@ class DelayedShareFetch(Waiter):
                 is_confirming = True
             missing -= sum(end - first for first, end, _ in free)
         return ready, is_confirming
+
+    def _watch(self, partition: SharePartition) -> None:
+        if partition not in self._watched:
+            self._watched.add(partition)
+            partition.fetches[self] = partition.leader.fetches[self] = None
 
     def _is_enough(self, ready: dict[Part, tuple[SharePartition, list[Free]]]) -> bool:
         """Whether there are `min_bytes`, or as many records as the fetch wants or may get."""

@@ -213,6 +213,13 @@ class SharePartition:
         """Whether the state has to be confirmed even if it has nothing to deliver."""
         return self._confirmed <= self._doubted or turn.now_ms - self._confirmed_ms > DOUBT_MS
 
+    def is_quiet(self, turn: Turn, *, wants_records: bool) -> bool:
+        """Whether a fetch has nothing to do here. This is a quick test for large sessions."""
+        flight = self.flight
+        if flight is None or self.is_doubtful(turn):
+            return False
+        return not wants_records or flight.start >= self.replica.log.high_watermark
+
     def is_confirmed(self, since: int) -> bool:
         """Whether the coordinator has confirmed the state after this moment."""
         return self._confirmed > max(since, self._doubted)

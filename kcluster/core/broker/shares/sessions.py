@@ -18,6 +18,7 @@ from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
+    from kcluster.core.broker.shares.partition import SharePartition
     from kcluster.core.purgatory import Later
 
 OPENS: Final = 0
@@ -39,8 +40,9 @@ class Session(Holder):
         """The number of the connection that opened it."""
         self.epoch = OPENS
         """The epoch of the last request."""
-        self.partitions: dict[Part, None] = {}
-        """Those that have waited longest for a delivery come first."""
+        self.partitions: dict[Part, SharePartition | None] = {}
+        """Each with the share-partition that was last found for it. Those that have waited longest
+        for a delivery come first."""
         self.fetch: WaitingFetch | None = None
         """The only fetch that may acquire records for the member."""
         self.idleness: Later | None = None

@@ -133,7 +133,8 @@ class Shares:
     def add(self, session: Session, parts: Iterable[Part], turn: Turn) -> None:
         """Add partitions to a session. If there are too many, close it and raise ApiError."""
         before = len(session.partitions)
-        session.partitions.update(dict.fromkeys(parts))
+        for part in parts:
+            session.partitions.setdefault(part)
         self._session_partitions += len(session.partitions) - before
         if self._session_partitions > LIMITS.share_session_partitions:
             self.close(session, turn)
@@ -144,9 +145,8 @@ class Shares:
         """Remove partitions from a session. The member keeps the records that it has of them."""
         for part in parts:
             if part in session.partitions:
-                del session.partitions[part]
+                partition = session.partitions.pop(part)
                 self._session_partitions -= 1
-                partition = self.find(session.group_id, part)
                 if partition is not None:
                     partition.remove_reader(session)
 
@@ -196,6 +196,7 @@ class Shares:
             partition = SharePartition(self.context, ShareKey(session.group_id, *part), replica)
             self._partitions.setdefault(part, {})[session.group_id] = partition
         if session not in partition.readers:
+            session.partitions[part] = partition
             partition.add_reader(session)
         if partition.is_closed:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
