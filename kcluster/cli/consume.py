@@ -34,7 +34,8 @@ app = typer.Typer()
 
 _GROUP_ERRORS = {
     ErrorCode.INCONSISTENT_GROUP_PROTOCOL:
-        "group {group} uses neither the range nor the cooperative-sticky assignor",
+        "group {group} is a share group, which needs --share, or it uses neither the range nor the"
+        " cooperative-sticky assignor",
     ErrorCode.GROUP_MAX_SIZE_REACHED: "group {group} has reached its maximum number of members",
     ErrorCode.INVALID_GROUP_ID: "{group!r} cannot be the name of a group",
 }  # fmt: skip

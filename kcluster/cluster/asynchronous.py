@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
 from kcluster.cluster.cluster import Cluster
@@ -24,6 +24,9 @@ from kcluster.cluster.topic import Topic
 from kcluster.errors import UsageError
 from kcluster.forks import watch
 from kcluster.supervisor_client.client_settings import ClientSettings
+
+if TYPE_CHECKING:
+    from kcluster.client.async_share_consumer import AsyncShareConsumer
 
 CALLS_MAX: Final = 32
 """How many calls of one object can run at the same time."""
@@ -175,6 +178,12 @@ class AsyncCluster:
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> AsyncConsumer:
         """A new `kcluster.client.AsyncConsumer` for this cluster, with these arguments."""
         return AsyncConsumer(topics=topics, **self._cluster.destination(settings), **settings)
+
+    def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> AsyncShareConsumer:
+        """A new `kcluster.client.AsyncShareConsumer` for this cluster, with these arguments."""
+        from kcluster.client.async_share_consumer import AsyncShareConsumer  # noqa: PLC0415 - rare
+
+        return AsyncShareConsumer(topics=topics, **self._cluster.destination(settings), **settings)
 
     def admin(self, **settings: Any) -> AsyncAdmin:
         """A new `kcluster.client.AsyncAdmin` for this cluster, with these arguments."""

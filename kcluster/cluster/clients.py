@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kcluster.client.admin import Admin
 from kcluster.client.arguments import checked
@@ -14,6 +14,9 @@ from kcluster.cluster.running import RunningCluster
 from kcluster.supervisor_client.client_settings import ClientSettings, client_settings
 from kcluster.wire.acl import Permission
 from kcluster.wire.security import Security
+
+if TYPE_CHECKING:
+    from kcluster.client.share_consumer import ShareConsumer
 
 
 class ClientMethods(RunningCluster):
@@ -75,6 +78,12 @@ class ClientMethods(RunningCluster):
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> Consumer:
         """A new `kcluster.client.Consumer` for this cluster, with these arguments."""
         return Consumer(topics=topics, **self.destination(settings), **settings)
+
+    def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> ShareConsumer:
+        """A new `kcluster.client.ShareConsumer` for this cluster, with these arguments."""
+        from kcluster.client.share_consumer import ShareConsumer  # noqa: PLC0415 - rarely needed
+
+        return ShareConsumer(topics=topics, **self.destination(settings), **settings)
 
     def admin(self, **settings: Any) -> Admin:
         """A new `kcluster.client.Admin` for this cluster, with these arguments."""

@@ -65,7 +65,7 @@ def offsets_text(first: int, last: int) -> str:
 def share_change_text(trace: t.ShareGroupChanged) -> str:
     """What has caused a new epoch of a share group."""
     if not trace.member:
-        return t.TOPICS_CHANGED
+        return "its partitions have changed"
     return f"{trace.member} {SHARE_CHANGES.get(trace.change, 'changed')}"
 
 

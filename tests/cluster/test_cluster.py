@@ -126,6 +126,16 @@ def test_after_a_reset_the_cluster_is_like_a_new_one(cluster: Cluster) -> None:
     admin.close()
 
 
+def test_a_member_of_a_share_group_goes_on_after_a_reset(cluster: Cluster) -> None:
+    settings = {"share.auto.offset.reset": "earliest"}
+    with cluster.admin() as admin, cluster.share_consumer("jobs", group="workers") as consumer:
+        for value in (b"before", b"after"):
+            cluster.reset()
+            admin.alter_configs("workers", settings, kind="group")
+            cluster.topic("jobs").send(value)
+            assert [each.value for each in consumer.poll(15_000)] == [value]
+
+
 def test_a_producer_goes_on_in_a_new_topic_with_the_same_name(cluster: Cluster) -> None:
     with Producer(cluster.bootstrap) as producer:
         for _ in range(5):
@@ -142,6 +152,8 @@ async def _use(name: str) -> None:
         await orders.send("book")
         async with cluster.consumer("orders") as consumer:
             assert [record.value for record in await consumer.poll(5000)] == [b"book"]
+        async with cluster.share_consumer("orders", group="workers") as member:
+            assert await member.poll(0) == []
         assert await orders.leader() == await cluster.wait_for_leader("orders") == 1
         assert "SegmentDeleted" in {event.event for event in await cluster.advance(days=8)}
 

@@ -362,7 +362,8 @@ def test_a_group_that_assigns_in_another_way_is_told_of(cluster: LiveCluster) ->
         member.close()
     assert done.returncode == 1
     assert done.stderr.splitlines() == [
-        f"error: group {group} uses neither the range nor the cooperative-sticky assignor",
+        f"error: group {group} is a share group, which needs --share, or it uses neither the range"
+        " nor the cooperative-sticky assignor",
         "INCONSISTENT_GROUP_PROTOCOL",
         f"try: kcluster group describe {group} -c live",
     ]

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from kcluster.core.coordinators.shard import Phase, Shard, ShardLog
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
-from kcluster.model import NO_EPOCH
+from kcluster.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.wire import share_state_records as records
 from kcluster.wire.records import Record
 from kcluster.wire.share_commands import (
@@ -154,10 +154,12 @@ class ShareStateShard(Shard):
 
     def forget_deleted_topics(self, turn: Turn) -> None:
         """Delete the states of topics that no longer exist, so that the log stays bounded (SHR-12).
-        If that is not possible now, a later call does it."""
+        Without `__consumer_offsets` no group exists, and all states are deleted. If that is not
+        possible now, a later call does it."""
         if self.phase is not Phase.ACTIVE:
             return
-        topics = self._image().topic_names
+        image = self._image()
+        topics = image.topic_names if OFFSETS_TOPIC in image.topics else {}
         for key in [key for key in self.states if key.topic_id not in topics]:
             try:
                 self._put(turn, key, None)

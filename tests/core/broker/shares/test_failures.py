@@ -5,6 +5,7 @@ from __future__ import annotations
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
+from tests.core.broker.groups_stage import OFFSETS_ID
 from tests.core.broker.shares.stage import (
     ACCEPT,
     ORDERS,
@@ -116,6 +117,13 @@ def test_the_states_of_a_deleted_topic_are_deleted() -> None:
     queue.stage.dictate(r.TopicDeleted(ORDERS))
     assert not queue.states()
     assert worker.acknowledge((0, 0, ACCEPT)) == ErrorCode.UNKNOWN_TOPIC_ID
+
+
+def test_all_states_are_deleted_with_the_topic_of_the_groups() -> None:
+    queue = Queue()
+    queue.join()
+    queue.stage.dictate(r.TopicDeleted(OFFSETS_ID))
+    assert not queue.states()
 
 
 def test_a_group_that_does_not_exist_gets_no_records_and_no_state() -> None:
