@@ -4,6 +4,8 @@ What the processes do, compared after every event of a simulation
     invariants      the committed records and the replicas of each partition: begin here
     elections, deletions, producers, transaction_rules, compacted, ownership
                     the invariants about one subject each
+    share_states, share_deliveries
+                    the rules of share groups: what is committed, and what leaders deliver
     partition       what is known about one partition
     seen            the data that these checks get about logs and replicas
 

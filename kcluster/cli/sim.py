@@ -84,6 +84,9 @@ def sim(
         "Put a historical bug back, to see if the simulation finds it; list prints all.",
         default="",
     ),
+    share_groups: int | None = option(
+        "--share-groups N", "Number of share groups; by default the seed decides.", min=0, max=10
+    ),
     timeout: str = option("--timeout TIME", "Maximum real time for a seed.", "5m"),
     output_format: OutputFormat = Format.TABLE,
 ) -> int:
@@ -128,6 +131,7 @@ def sim(
         FAULT_MS if fault_ms is None else fault_ms,
         str(Numbers.parse(without)),
         find_mutant(mutant).name if mutant else "",
+        share_groups,
     )
     if seeds is not None:
         start = 1 if first is None else first
@@ -213,6 +217,7 @@ def _as_json(trial: Trial, outcome: Outcome) -> dict[str, Any]:
         "fault_ms": trial.fault_ms,
         "without": trial.without,
         "mutant": trial.mutant,
+        "share_groups": trial.share_groups,
         "replay": trial.command(),
     }
 

@@ -14,11 +14,13 @@ What happens in it
     *group*, consumer_group_members
                                 members of consumer groups
     transaction*                producers with transactional ids
+    share_groups, share_members members of share groups, and their administrator
     admin, changes              changes of topics, settings, partitions and quotas
     faults, disk_faults, role_faults
 
 What is checked
     watch, turn_checks          pass each change of state to the checks of `kcluster.check`
+    share_watch                 does the same with the requests and states of share groups
     verdict, peek               the checks after the last fault
     rare                        counts rare states, to see whether the seeds reach them
 

@@ -66,17 +66,17 @@ def grow_topic(client: SimClient, topic: str, count: int) -> Task:
     yield from _until(client, request, 3, "results", ErrorCode.INVALID_PARTITIONS)
 
 
-def alter_config(client: SimClient, topic: str, name: str, value: str | None) -> Task:
-    """Change a config of a topic, and repeat the request until it succeeds. None restores the
-    default."""
+def alter_config(
+    client: SimClient, owner: str, name: str, value: str | None, kind: int = TOPIC_RESOURCE
+) -> Task:
+    """Change a config of a topic or of another `kind` of resource, and repeat the request until it
+    succeeds. None restores the default."""
     config = ic.AlterableConfig(name=name, config_operation=int(value is None), value=value)
-    resource = ic.AlterConfigsResource(
-        resource_type=TOPIC_RESOURCE, resource_name=topic, configs=[config]
-    )
+    resource = ic.AlterConfigsResource(resource_type=kind, resource_name=owner, configs=[config])
     request = ic.IncrementalAlterConfigsRequest(resources=[resource])
     code = yield from _until(client, request, 1, "responses", ErrorCode.INVALID_CONFIG)
     if code == ErrorCode.INVALID_CONFIG:
-        client.unexpected_errors.append(f"{topic}: {name}={value} was refused")
+        client.unexpected_errors.append(f"{owner}: {name}={value} was refused")
 
 
 def alter_quota(client: SimClient, entity: Entity, key: str, value: float | None) -> Task:

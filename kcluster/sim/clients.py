@@ -171,10 +171,14 @@ class SimClient:
         self.cluster.connections.hang_up(connection)
         self.closed(connection)
 
-    def drop(self, broker: int) -> None:
-        """Close the connection to a broker. The next call opens another."""
+    def drop(self, broker: int, noticed_ms: int = 0) -> None:
+        """Close the connection to a broker, which notices that after `noticed_ms`. The next call
+        opens another."""
         connection = self._connections.get(broker)
-        if connection is not None:
+        if connection is not None and noticed_ms:
+            self.cluster.scheduler.after(noticed_ms * MS, lambda: self._close(connection))
+            self.closed(connection)
+        elif connection is not None:
             self._close(connection)
 
     def hang_up(self) -> None:
@@ -214,7 +218,8 @@ class SimClient:
             if open == connection:
                 del self._connections[broker]
         for key in [key for key in self._waiting if key[0] == connection]:
-            self._waiting.pop(key).done(None)
+            if key in self._waiting:  # An earlier result may have ended the client's process.
+                self._waiting.pop(key).done(None)
 
     # --- metadata -------------------------------------------------------------------------
 

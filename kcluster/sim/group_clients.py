@@ -356,7 +356,7 @@ def record_reads(
                     history.read((group, tp), who, partition.committed_offset, asked)
 
 
-def _find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
+def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
     """Ask any broker for the id of a group's coordinator. Returns None when that fails."""
     found = yield Call(client.some_broker(), fc.FindCoordinatorRequest(coordinator_keys=[group]), 4)
     is_failed = found is None or found.coordinators[0].error_code
@@ -435,7 +435,7 @@ class GroupLoad:
                     for each in commits
                     if each.generation < newest.generation and each.member != newest.member
                 ]
-        coordinator = yield from _find_coordinator(client, group)
+        coordinator = yield from find_coordinator(client, group)
         if not old or coordinator is None:
             return
         tp, was = client.random.choice(old)
@@ -455,7 +455,7 @@ class GroupLoad:
 
     def _ask(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
         """Fetch the committed offsets of a group. Returns whether that succeeded."""
-        coordinator = yield from _find_coordinator(client, group)
+        coordinator = yield from find_coordinator(client, group)
         if coordinator is None:
             return False
         history, asked = client.history.groups, client.history.groups.moment()

@@ -11,8 +11,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-Load = tuple[int | None, int, int]
-"""How many classic groups, groups of the consumer protocol and transactional ids there are."""
+Load = tuple[int | None, int, int, int]
+"""The numbers of classic groups, consumer protocol groups, transactional ids and share groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +52,11 @@ class Mutant:
     """How many groups of the consumer protocol (KIP-848) the simulation has in addition."""
     transactions: int = 0
     """How many transactional ids the simulation has."""
+    share_groups: int = 0
 
     @property
     def load(self) -> Load:
-        return self.groups, self.consumer_groups, self.transactions
+        return self.groups, self.consumer_groups, self.transactions, self.share_groups
 
     @contextmanager
     def applied(self) -> Iterator[None]:

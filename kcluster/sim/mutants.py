@@ -123,10 +123,11 @@ def is_quiet(seed: int, load: Load) -> bool:
 
 
 def _failure(seed: int, load: Load) -> Catch | None:
-    groups, consumer_groups, transactions = load
+    groups, consumer_groups, transactions, share_groups = load
     simulation = Simulation(
-        seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions
-    )
+        seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
+        share_groups=share_groups,
+    )  # fmt: skip
     try:
         result = simulation.run()
     except InvariantViolated as violated:

@@ -93,6 +93,7 @@ class Options:
     """The number of groups of the consumer protocol. `groups` counts those of the classic one."""
     transactions: int
     """The number of transactional ids."""
+    share_groups: int
     keys: int
     """The number of different keys; 0 when records have no key."""
     is_compacted: bool
@@ -128,6 +129,7 @@ class Options:
             f"{self.groups} groups" if self.groups else "",
             f"{self.consumer_groups} groups of consumers" if self.consumer_groups else "",
             f"{self.transactions} transactional ids" if self.transactions else "",
+            f"{self.share_groups} share groups" if self.share_groups else "",
             f"{self.keys} keys" if self.keys else "",
             f"changes: {', '.join(self.changes)}" if self.changes else "",
             f"a snapshot every {self.snapshot_records}" if self.snapshot_records else "",
@@ -213,6 +215,7 @@ def draw(seed: int) -> Options:
         groups=SimCluster.stream(seed, "groups").choice([0, 1, 1, 2]),
         consumer_groups=SimCluster.stream(seed, "consumer groups").choice([0, 0, 0, 1]),
         transactions=SimCluster.stream(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
+        share_groups=SimCluster.stream(seed, "share groups").choice([0, 0, 0, 0, 1, 1, 2]),
         keys=keys if is_compacted or "config" in changes else 0,
         is_compacted=is_compacted,
         keeps_tombstones=keeps_tombstones,

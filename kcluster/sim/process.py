@@ -99,10 +99,11 @@ class Process:
     """Whether the process was killed during its last turn, so that its state is incomplete."""
     asked_since_gap: set[Asked] = field(default_factory=set)
     """The requests that arrived since the last pause longer than a session."""
+    paused_us: int = 0
+    """When the last pause began."""
     _turn: Turn = field(default_factory=Turn)
     _is_armed: bool = False
     _is_first: bool = True
-    _paused_us: int = 0
 
     @property
     def wall_ms(self) -> int:
@@ -199,13 +200,13 @@ class Process:
     def pause(self) -> None:
         if self.state in (STARTING, RUNNING):
             self.state = PAUSED
-            self._paused_us = self.scheduler.now_us
+            self.paused_us = self.scheduler.now_us
 
     def resume(self) -> None:
         if self.state != PAUSED:
             return
         self.state = RUNNING
-        gap_ms = (self.scheduler.now_us - self._paused_us) // MS
+        gap_ms = (self.scheduler.now_us - self.paused_us) // MS
         if gap_ms > self.session_timeout_ms:
             self.inbox.insert(0, StoodStill(gap_ms))
             self.asked_since_gap.clear()

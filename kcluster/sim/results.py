@@ -34,11 +34,12 @@ class Header(msgspec.Struct, frozen=True):
     fault_ms: int
     mutant: str
     schema: int = SCHEMA
+    share_groups: int | None = None
 
 
 def header(trial: Trial) -> Header:
     """The header for a run with the options of `trial`. Its seed does not matter."""
-    return Header(code_digest(), trial.fault_ms, trial.mutant)
+    return Header(code_digest(), trial.fault_ms, trial.mutant, share_groups=trial.share_groups)
 
 
 SIMULATED: Final = (
@@ -140,10 +141,12 @@ def _difference(found: Header, wanted: Header) -> str:
         for name in Header.__struct_fields__
     ]
     return ", ".join(
-        f"--{name} {was or 'none'!r} then, {now or 'none'!r} now"
-        for name, was, now in pairs
-        if was != now
+        f"--{name} {_shown(was)} then, {_shown(now)} now" for name, was, now in pairs if was != now
     )
+
+
+def _shown(value: object) -> str:
+    return repr("none" if value in ("", None) else value)
 
 
 class Failed(msgspec.Struct, frozen=True):

@@ -17,7 +17,13 @@ from random import Random
 from typing import Final
 
 from kcluster.check.history import History
-from kcluster.model import COORDINATOR, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
+from kcluster.model import (
+    COORDINATOR,
+    OFFSETS_TOPIC,
+    SHARE_STATE_TOPIC,
+    TRANSACTIONS_TOPIC,
+    TopicPartition,
+)
 from kcluster.sim.clients import Call, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.network import Loss
@@ -48,6 +54,8 @@ KINDS_OF_MESSAGES: Final = (
 )  # fmt: skip
 BETWEEN_BROKERS: Final = ("KafkaRequest", "KafkaResponse")
 """Transaction coordinators and leaders exchange these."""
+OF_SHARES: Final = ("ShareRequest", "ShareResponse") * 4
+"""Share coordinators exchange these with other brokers. They are chosen more often than others."""
 DATA: Final = ("Push", "Diverge")
 """The messages through which a leader changes the log of a follower."""
 
@@ -133,9 +141,19 @@ class RoleFaults:
         return leaders
 
     def _some_partition(self, random: Random) -> TopicPartition | None:
-        led = sorted(self._leaders())
-        shown = [tp for tp in led if tp.topic != OFFSETS_TOPIC]
+        """A partition with a leader. Group coordinators are chosen only where there are share
+        groups, whose states they create and reset."""
+        leaders, has_shares = self._leaders(), self._has(SHARE_STATE_TOPIC)
+        led = sorted(leaders)
+        shown = [
+            tp
+            for tp in led
+            if tp.topic != OFFSETS_TOPIC or (has_shares and self._end(tp, leaders[tp][1]))
+        ]
         return random.choice(shown or led) if led else None
+
+    def _has(self, topic: str) -> bool:
+        return any(tp.topic == topic for tp in self._leaders())
 
     def _leader(self, tp: TopicPartition) -> tuple[int, int]:
         return self._leaders().get(tp, (-1, COORDINATOR))
@@ -182,8 +200,8 @@ class RoleFaults:
         losses.clear()
 
     def _message_kind(self, random: Random, id: int, back_ms: int, *, is_lost: bool) -> None:
-        has_transactions = any(tp.topic == TRANSACTIONS_TOPIC for tp in self._leaders())
-        kind = random.choice(KINDS_OF_MESSAGES + BETWEEN_BROKERS * has_transactions)
+        kinds = KINDS_OF_MESSAGES + BETWEEN_BROKERS * self._has(TRANSACTIONS_TOPIC)
+        kind = random.choice(kinds + OF_SHARES * self._has(SHARE_STATE_TOPIC))
         other = random.choice([each for each in self.cluster.processes if each != id])
         source, target = random.choice([(id, other), (other, id), (id, None), (None, id)])
         late_us = None if is_lost else (1000, random.choice([50_000, 500_000, 2_000_000]))

@@ -22,7 +22,7 @@ from typing import Any
 
 from kcluster.check.anomalies import Anomalies, find
 from kcluster.check.history import History
-from kcluster.model import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
+from kcluster.model import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.sim import options as drawing
 from kcluster.sim.admin import create_topic
 from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, Changes
@@ -37,6 +37,7 @@ from kcluster.sim.group_clients import GroupLoad, GroupPlan
 from kcluster.sim.options import Options
 from kcluster.sim.rare import RareStates
 from kcluster.sim.scheduler import MS
+from kcluster.sim.share_groups import ShareLoad
 from kcluster.sim.transactional_offsets import check_numbers
 from kcluster.sim.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
 from kcluster.sim.verdict import Verdict
@@ -96,6 +97,7 @@ class Simulation:
         groups: int | None = None,
         consumer_groups: int | None = None,
         transactions: int | None = None,
+        share_groups: int | None = None,
         skipped: Container[int] = frozenset(),
     ) -> None:
         """Arguments that are None are drawn from the seed. If only `groups` or only
@@ -111,13 +113,19 @@ class Simulation:
             SimCluster.stream(seed, "transaction plans"),
             options.keys,
         )
+        self.shares = ShareLoad(
+            options.share_groups if share_groups is None else share_groups,
+            SimCluster.stream(seed, "share group plans"),
+        )
+        min_isr = options.settings["min.insync.replicas"]
         self.cluster = cluster = SimCluster(
             seed,
             make_broker=make_broker,
             make_controller=self._make_controller,
             brokers=options.brokers,
-            settings=options.settings
-            | self.transactions.settings(options.settings["min.insync.replicas"]),
+            settings=self.shares.settings(min_isr)
+            | options.settings
+            | self.transactions.settings(min_isr),
         )
         cluster.supervisor_us = options.supervisor_us
         cluster.sync_us = options.sync_us
@@ -193,6 +201,8 @@ class Simulation:
         cluster = self.cluster
         cluster.start_all()
         admin = self._client("admin")
+        admin.run_task(self.shares.configure(admin))
+        cluster.run_until(lambda: admin.running == 0, START_BOUND_MS, "the groups are configured")
         for topic, partitions in self.topics.items():
             admin.run_task(create_topic(admin, topic, partitions, REPLICAS))
         if self.transactions.plans:
@@ -210,6 +220,8 @@ class Simulation:
             self.groups.begin(plan, self._member)
         for consumer_plan in self._consumer_plans:
             begin_consumer_group(self.groups, consumer_plan, self._member)
+        if self.shares.plans:
+            self._begin_shares()
         if self.groups.groups:
             observer = self._client("observer")
             self.producers.append(observer)  # The observer stops with the producers.
@@ -223,6 +235,7 @@ class Simulation:
         healed_ms = cluster.now_ms
         cluster.run(500)
         self.groups.settle()
+        self.shares.settle()
         self._is_loaded = True
         for client in (*self.producers, *self.changes.clients):
             client.is_stopped = True
@@ -320,6 +333,18 @@ class Simulation:
             self.consumers.append(consumer)
         consumer.client.run_task(consumer.task())
 
+    def _lasting(self) -> list[TopicPartition]:
+        """The partitions with producers whose topics are never deleted."""
+        return [*self.partitions(), *self.transactions.partitions]
+
+    def _begin_shares(self) -> None:
+        topics = {tp.topic for tp in self._lasting()}
+        deleted = {"topic": BRIEF, "churn": CHURN}
+        topics |= {topic for change, topic in deleted.items() if change in self.options.changes}
+        self.clients += self.shares.begin(
+            self.watch, self.rare, sorted(topics), self._lasting, self._producing_client
+        )
+
     def _deleted(self, tp: TopicPartition) -> int:
         topic_id = self.watch.topic_id(tp)
         return self.watch.deletions.start(topic_id, tp.partition)
@@ -356,6 +381,8 @@ class Simulation:
         others += [TopicPartition(OFFSETS_TOPIC, index) for index in range(offsets)]
         if self.transactions.plans:
             others += [*self.transactions.partitions, TopicPartition(TRANSACTIONS_TOPIC, 0)]
+        if self.shares.plans:
+            others += [TopicPartition(SHARE_STATE_TOPIC, 0)]
         return self.partitions() * (2 * len(others)) + others
 
     def _grown(self, topic: str, count: int) -> None:
@@ -387,12 +414,14 @@ class Simulation:
             return open
         if moving := self.verdict.moving():
             return moving
-        if self.changes.brief is not None:
-            return self.verdict.missing(TopicPartition(BRIEF, 0), self.changes.readers)
-        return ""
+        if self.changes.brief is None:
+            return self.shares.missing(self._lasting())
+        brief = TopicPartition(BRIEF, 0)
+        missing = self.verdict.missing(brief, self.changes.readers)
+        return missing or self.shares.missing([*self._lasting(), brief])
 
     def _scan(self) -> None:
-        labels = {tp: tp for tp in (*self.partitions(), *self.transactions.partitions)}
+        labels = {tp: tp for tp in self._lasting()}
         if self.changes.brief is not None:
             labels[TopicPartition(BRIEF, 0)] = self.changes.brief
         options = self.options

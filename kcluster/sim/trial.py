@@ -51,6 +51,8 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
     """The numbers of skipped faults, in the format of `Numbers`."""
     mutant: str = ""
     """A name of `ALL_MUTANTS`."""
+    share_groups: int | None = None
+    """None: the mutant or the seed decides."""
 
     def command(self, *extra: str, seeds: range | None = None) -> str:
         """The shell command that runs this trial, or the same options with other `seeds`."""
@@ -65,6 +67,8 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
             words += ["--without", self.without]
         if self.mutant:
             words += ["--mutant", self.mutant]
+        if self.share_groups is not None:
+            words += ["--share-groups", str(self.share_groups)]
         return shlex.join([*words, *extra])
 
 
@@ -118,6 +122,9 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
     UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
     skipped = Numbers.parse(trial.without)
+    share_groups = trial.share_groups
+    if share_groups is None and mutant is not None:
+        share_groups = mutant.share_groups
     simulation = result = failure = None
     try:
         with mutant.applied() if mutant is not None else contextlib.nullcontext():
@@ -127,6 +134,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
                 groups=mutant.groups if mutant is not None else None,
                 consumer_groups=mutant.consumer_groups if mutant is not None else None,
                 transactions=mutant.transactions if mutant is not None else None,
+                share_groups=share_groups,
                 skipped=skipped,
             )
             result = simulation.run()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import functools
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -65,6 +65,7 @@ class Watch:
         self._stamps: dict[int, dict[Any, object]] = {}
         """The last `stamp_of` each replica, by process."""
         self._states: dict[TopicPartition, r.PartitionChanged] = {}
+        self._topic_ids: Container[bytes] = ()
         self._images: dict[int, int] = {}
         self._controller = 0
         self._alive: frozenset[int] = frozenset()
@@ -207,6 +208,7 @@ class Watch:
     def _look_at_controller(self, process: Process, events: list[Event]) -> None:
         core: Any = process.core
         image: ClusterImage = core.image
+        self._topic_ids = image.topic_names
         if self._controller != process.incarnation:
             self._controller = process.incarnation
             self._states.clear()
@@ -242,6 +244,10 @@ class Watch:
         """The id of the newest topic of that name."""
         state = self._states.get(tp)
         return bytes(state.topic_id) if state is not None else UNKNOWN_TOPIC
+
+    def is_deleted(self, topic_id: bytes) -> bool:
+        """Whether the controller did not have this topic after its last turn."""
+        return topic_id not in self._topic_ids
 
     def leads(self, broker: int) -> bool:
         """Whether a broker leads any partition, according to the controller."""
@@ -290,7 +296,7 @@ class Watch:
                 topic_id = self._topic_id(tp, wanted.topic_id)
                 truth = self.ledger.named(tp, topic_id)
                 has_keys = truth is not None and truth.compacted is not None
-                seen = list(_seen(memoryview(bytes(answer.records)), has_keys))
+                seen = list(batches_seen(memoryview(bytes(answer.records)), has_keys))
                 self.ledger.consumed(
                     tp, seen, topic_id, aborted_of(answer) if is_committed else None
                 )
@@ -428,13 +434,13 @@ def batches_of(
             )  # fmt: skip
             return
         require(bool(data), "INV-15", "offsets have no gaps", f"no record at {start} in {log.tp}")
-        for batch in _seen(memoryview(data), has_keys):
+        for batch in batches_seen(memoryview(data), has_keys):
             if batch.last_offset >= start:
                 yield batch
             start = max(start, batch.last_offset + 1)
 
 
-def _seen(data: memoryview, has_keys: bool) -> Iterator[BatchSeen]:
+def batches_seen(data: memoryview, has_keys: bool) -> Iterator[BatchSeen]:
     """Decode batches. With `has_keys`, they contain their records."""
     for position, header in batches(data):
         yield _batch_seen(bytes(data[position : position + header.size]), has_keys)

@@ -1,0 +1,188 @@
+"""Checks which records the leader of a share-partition delivers, from requests and responses alone.
+
+A request takes effect at some time before its response, so each lock has an earliest and a latest
+end. Before the earliest end, nobody else may get the record (SHR-1). A leader delivers the oldest
+free records first. So after the latest end, it may deliver no later record without this one (SHR-4,
+SHR-9).
+
+Locks exist only in the memory of one leader, so each leader epoch has its own ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from kcluster.check.deletions import NEVER
+from kcluster.check.seen import require
+from kcluster.check.share_states import Life, ShareState
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+from kcluster.wire.share_state_records import NO_START
+
+TIMER_MS: Final = 5
+"""How late a timer of a running broker may be."""
+
+
+@dataclass(slots=True, eq=False)
+class Lock:
+    """The lock of one record."""
+
+    session: Session
+    asked: int
+    """The moment at which its fetch was sent."""
+    earliest_ms: int
+    latest_ms: int
+    rule: str = "SHR-4"
+    """The rule that is broken when the lock lasts beyond `latest_ms`."""
+
+
+@dataclass(slots=True, eq=False)
+class Session:
+    """The share sessions of one member with one incarnation of a broker."""
+
+    member: str
+    locks: list[Lock] = field(default_factory=list)
+    connections: dict[int, int] = field(default_factory=dict)
+    """The connections to which the session may belong, each with the moment at which its opening
+    was answered, or NEVER."""
+    disturbed: int = 0
+    """The last moment at which the session may have ended."""
+    opened: int = 0
+    """The moment at which the last answered opening was sent."""
+
+    def open(self, connection: int, asked: int, moment: int) -> None:
+        """An opening has been answered. It replaces those that were answered before it was sent."""
+        self.connections = {id: at for id, at in self.connections.items() if at > asked}
+        self.connections[connection] = moment
+        self.opened = asked
+
+    def disconnected(self, connection: int, moment: int, now_ms: int) -> None:
+        answered = self.connections.pop(connection, None)
+        if answered is not None:
+            self.end(moment, now_ms, is_certain=answered != NEVER and not self.connections)
+
+    def end(self, moment: int, now_ms: int, *, is_certain: bool) -> None:
+        self.disturbed = moment
+        for lock in self.locks:
+            lock.earliest_ms = 0
+            if is_certain and now_ms < lock.latest_ms:
+                lock.latest_ms, lock.rule = now_ms, "SHR-9"
+        if is_certain:
+            self.locks.clear()
+
+    def was_not_found(self) -> None:
+        """The broker says that it does not have the session."""
+        require(
+            self.opened <= self.disturbed, "SHR-9", "a session ends only with its own connection",
+            f"the session of {self.member} is gone",
+        )  # fmt: skip
+
+
+class Deliveries:
+    """The locks of one share-partition."""
+
+    def __init__(self, state: ShareState) -> None:
+        self.state = state
+        self._locks: dict[int, dict[int, Lock]] = {}
+        """The last lock of each record, by leader epoch and offset."""
+
+    def _held(self, session: Session, offsets: range) -> list[Lock]:
+        found = (locks.get(offset) for locks in self._locks.values() for offset in offsets)
+        return [lock for lock in found if lock is not None and lock.session is session]
+
+    def acknowledging(self, session: Session, offsets: range, kind: int) -> None:
+        """A member sends an acknowledgement."""
+        life = self.state.life
+        if life is not None and kind == AcknowledgeType.ACCEPT:
+            life.accepted.update(offsets)
+        elif life is not None and kind == AcknowledgeType.REJECT:
+            life.rejected.update(offsets)
+        for lock in self._held(session, offsets):
+            if kind == AcknowledgeType.RELEASE:
+                lock.earliest_ms = 0
+            elif kind == AcknowledgeType.RENEW:
+                lock.latest_ms = NEVER
+
+    def acknowledged(
+        self, session: Session, offsets: range, kind: int, asked: int, times_ms: tuple[int, int]
+    ) -> None:
+        """The leader confirms it. `times_ms` says when the request was sent and answered."""
+        if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
+            self.state.finished(offsets, asked)
+        elif kind == AcknowledgeType.RENEW:
+            earliest_ms, latest_ms = (each + self.state.terms.lock_ms for each in times_ms)
+            for lock in self._held(session, offsets):
+                lock.latest_ms = latest_ms + TIMER_MS
+                if lock.earliest_ms:
+                    lock.earliest_ms = earliest_ms
+
+    def delivered(
+        self, session: Session, counts: Mapping[int, int], epoch: int, asked: int, moment: int,
+        now_ms: int,
+    ) -> None:  # fmt: skip
+        """The leader of `epoch` answers a fetch that was sent at the moment `asked`. `counts` has
+        the delivery count of each acquired offset."""
+        state = self.state
+        locks, lives = self._locks.setdefault(epoch, {}), state.lives_since(asked)
+        state.require(bool(lives), "SHR-8", "records are delivered, but the state is deleted")
+        if state.decided < asked:
+            # Otherwise the leader may have had the state from before or after the change.
+            [life] = lives
+            newest = max((each for each, at in life.epochs.items() if at < asked), default=epoch)
+            state.require(epoch >= newest, "SHR-7", f"epoch {epoch} delivers after {newest}")
+            life.epochs.setdefault(epoch, moment)
+            for offset, count in counts.items():
+                self._check_record(life, offset, count, asked)
+                lock = locks.get(offset)
+                if lock is not None and lock.asked > state.decided:
+                    state.require(
+                        now_ms >= lock.earliest_ms, "SHR-1",
+                        f"{session.member} gets offset {offset}, which {lock.session.member} "
+                        f"holds until {lock.earliest_ms} ms",
+                    )  # fmt: skip
+            self._check_older(life, counts, locks, now_ms)
+        for life in lives:
+            life.deliveries.update(counts.keys())
+        until_ms = now_ms + state.terms.lock_ms
+        for offset in counts:
+            locks[offset] = Lock(session, asked, until_ms, until_ms + TIMER_MS)
+            session.locks.append(locks[offset])
+
+    def _check_record(self, life: Life, offset: int, count: int, asked: int) -> None:
+        state, log = self.state, self.state.log
+        state.require(life.origin != NO_START, "SHR-3", "the start offset is not committed")
+        state.require(offset >= life.origin, "SHR-8", f"offset {offset} is before {life.origin}")
+        state.require(
+            life.final.get(offset, NEVER) > asked, life.rule_of_final(offset),
+            f"offset {offset} is delivered, but was final before the fetch was sent",
+        )  # fmt: skip
+        state.require(
+            count <= state.terms.delivery_limit, "SHR-5", f"delivery {count} of offset {offset}"
+        )
+        if state.terms.is_read_committed:
+            stable = min(log.transactions.left(state.log_start).values(), default=NEVER)
+            require(
+                offset < stable and offset not in log.transactions.hidden, "TXN-3",
+                "a share group with read_committed gets only records of committed transactions",
+                f"{state.key.group}, {log.tp}: offset {offset}",
+            )  # fmt: skip
+
+    def _check_older(
+        self, life: Life, counts: Mapping[int, int], locks: Mapping[int, Lock], now_ms: int
+    ) -> None:
+        """Check the records up to the last delivered one that cannot be final."""
+        state, last = self.state, max(counts)
+        for offset in range(max(life.snapshot.start_offset, life.origin), last):
+            if state.may_be_final(life, offset):
+                continue
+            state.require(
+                last - offset < state.terms.lock_limit, "SHR-6",
+                f"offsets {offset} to {last} are in flight",
+            )  # fmt: skip
+            if offset not in counts:
+                lock = locks.get(offset)
+                state.require(
+                    lock is not None and now_ms < lock.latest_ms, lock.rule if lock else "SHR-3",
+                    f"offset {last} is delivered, and the free offset {offset} is not",
+                )  # fmt: skip

@@ -1,0 +1,240 @@
+"""Checks the states of share-partitions that are committed in `__share_group_state`.
+
+A state has *lives*. A life begins when the state is created or reset, and ends with the next reset
+or with its deletion. Within a life, a record that is *final* (acknowledged or archived) stays
+final, and it becomes final only for a reason that the requests of members or the log show.
+
+`share_deliveries` compares the responses of leaders with these lives. *Moments* are rising numbers,
+which order requests, responses and commits.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Final
+
+from kcluster.check.deletions import NEVER, Deletions
+from kcluster.check.partition import PartitionTruth
+from kcluster.check.seen import require
+from kcluster.wire.share_commands import Decision, ShareKey
+from kcluster.wire.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
+
+RULES: Final = {
+    "SHR-1": "a leader locks a record for one member at a time",
+    "SHR-2": "a record whose acceptance was confirmed is not delivered again",
+    "SHR-3": "no record is skipped",
+    "SHR-4": "every lock ends",
+    "SHR-5": "an archived record stays archived",
+    "SHR-6": "the records in flight stay within the limit",
+    "SHR-7": "only the newest leader changes the state or delivers records",
+    "SHR-8": "after a reset or a deletion, no older state returns",
+    "SHR-9": "the end of a session releases all records of its member, and no others",
+    "SHR-10": "a waiting fetch ends when records are free or the leader changes",
+    "SHR-12": "the state topic stays bounded",
+}
+"""SHR-11 is only about progress, which `ShareState.unfinished` reports."""
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """The settings of a share group."""
+
+    lock_ms: int
+    delivery_limit: int
+    lock_limit: int
+    is_earliest: bool
+    is_read_committed: bool
+
+
+@dataclass(slots=True)
+class Life:
+    snapshot: ShareSnapshotValue
+    """The newest one."""
+    began: int
+    first_start: int
+    """The start offset with which the state was created or reset."""
+    origin: int
+    """The first offset that the group has to get; NO_START until a leader has chosen it."""
+    ended: int = NEVER
+    final: dict[int, int] = field(default_factory=dict)
+    """The moment at which each offset was committed as final."""
+    epochs: dict[int, int] = field(default_factory=dict)
+    """The moment from which each leader epoch is known to have read the state."""
+    deliveries: Counter[int] = field(default_factory=Counter)
+    """How many responses have had each offset."""
+    accepted: set[int] = field(default_factory=set)
+    """The offsets that a member has asked to accept, with any result."""
+    rejected: set[int] = field(default_factory=set)
+
+    def rule_of_final(self, offset: int) -> str:
+        """The rule that is broken when this final record comes back."""
+        return "SHR-2" if offset in self.accepted else "SHR-5"
+
+
+class ShareState:
+    """What is known about one share-partition."""
+
+    def __init__(
+        self, key: ShareKey, terms: Terms, log: PartitionTruth, deletions: Deletions
+    ) -> None:
+        self.key = key
+        self.terms = terms
+        self.log = log
+        self._deletions = deletions
+        self.lives: list[Life] = []
+        self.decided = 0
+        """The moment of the last initialization or deletion. Leaders lose their locks with it."""
+        self._decision: Decision = (-1, -1)
+        self.resets: set[int] = set()
+        """The start offsets that an administrator has asked for."""
+        self.may_be_deleted = False
+        self.topic_size = 0
+        """How many partitions the topic had when the first state was committed."""
+        self.is_added = False
+        """Whether the partition was added to a topic that the group was reading."""
+
+    def require(self, claim: bool, rule: str, detail: str) -> None:
+        require(claim, rule, RULES[rule], lambda: f"{self.key.group}, {self.log.tp}: {detail}")
+
+    @property
+    def life(self) -> Life | None:
+        """The present life; None when there is no state."""
+        return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
+
+    def lives_since(self, moment: int) -> list[Life]:
+        return [life for life in self.lives if life.ended > moment]
+
+    @property
+    def log_start(self) -> int:
+        return self._deletions.start(self.key.topic_id, self.key.partition)
+
+    def may_be_final(self, life: Life, offset: int) -> bool:
+        """Whether a leader may have a reason to take the record for final."""
+        return (
+            offset in life.accepted
+            or offset in life.rejected
+            or life.deliveries[offset] >= self.terms.delivery_limit
+            or offset < self.log_start
+            or self._is_void(offset)
+        )
+
+    def _is_void(self, offset: int) -> bool:
+        """Whether the offset may have no record for members."""
+        batch, compacted = self.log.at(offset), self.log.compacted
+        if batch is None:
+            return False
+        if offset in self.log.transactions.hidden:
+            return batch.is_control or self.terms.is_read_committed or compacted is not None
+        if compacted is None or (record := compacted.records.get(offset)) is None:
+            return False
+        return record.is_tombstone or compacted.last.get(record.key, -1) > offset
+
+    # --- committed records ----------------------------------------------------------------
+
+    def committed(self, snapshot: ShareSnapshotValue | None, moment: int) -> None:
+        """Check the next record of this share-partition. None is a tombstone."""
+        life = self.life
+        if snapshot is None:
+            self.require(self.may_be_deleted, "SHR-3", "nobody has asked to delete the state")
+            if life is not None:
+                life.ended = self.decided = moment
+            return
+        decision = snapshot.state_epoch, snapshot.decision_offset
+        self.require(
+            decision >= self._decision, "SHR-8",
+            f"a state of the decision {decision} follows one of {self._decision}",
+        )  # fmt: skip
+        if decision != self._decision:
+            self._decision, self.decided = decision, moment
+        if life is None or (snapshot.writer_epoch < 0 and _differs(snapshot, life.snapshot)):
+            life = self._begin(snapshot, moment)
+        elif _differs(snapshot, life.snapshot):
+            self._written(life, snapshot, moment)
+        life.snapshot = snapshot
+        life.epochs.setdefault(max(snapshot.leader_epoch, snapshot.writer_epoch), moment)
+
+    def _begin(self, snapshot: ShareSnapshotValue, moment: int) -> Life:
+        start, before = snapshot.start_offset, self.life
+        if before is not None:
+            self.require(start in self.resets, "SHR-3", f"nobody has asked for a reset to {start}")
+            before.ended = self.decided = moment
+        elif not (self.resets or self.may_be_deleted):
+            allowed = (0,) if self.is_added else (0, NO_START)
+            self.require(start in allowed, "SHR-3", f"a new partition begins at {start}")
+        origin = 0 if start == NO_START and self.terms.is_earliest else start
+        self.lives.append(Life(snapshot, moment, start, origin))
+        return self.lives[-1]
+
+    def _written(self, life: Life, snapshot: ShareSnapshotValue, moment: int) -> None:
+        """Check a snapshot that a leader has written."""
+        before, start, epoch = life.snapshot, snapshot.start_offset, snapshot.writer_epoch
+        self.require(
+            snapshot.create_timestamp == before.create_timestamp, "SHR-8",
+            f"a leader has stored a state from before the reset to {life.first_start}",
+        )  # fmt: skip
+        newest = max(life.epochs)
+        self.require(epoch >= newest, "SHR-7", f"epoch {epoch} writes after {newest} has read")
+        ranges = len(snapshot.state_batches)
+        self.require(ranges <= self.terms.lock_limit + 1, "SHR-12", f"a state has {ranges} ranges")
+        if life.origin == NO_START:
+            life.origin = start
+            self.require(start <= self.log.committed_end, "SHR-3", f"the group begins at {start}")
+        self.require(start >= life.origin, "SHR-8", f"it starts at {start}, not at {life.origin}")
+        ahead = _final_ranges(snapshot)
+        for offset in (*range(start, before.start_offset), *sorted(_final_ranges(before))):
+            self.require(
+                offset < start or offset in ahead, life.rule_of_final(offset),
+                f"offset {offset} was final, and is stored as available",
+            )  # fmt: skip
+        for offset in (*range(max(before.start_offset, life.origin), start), *sorted(ahead)):
+            if offset not in life.final:
+                life.final[offset] = moment
+                self.require(
+                    self.may_be_final(life, offset), "SHR-3",
+                    f"offset {offset} is final after {life.deliveries[offset]} deliveries",
+                )  # fmt: skip
+
+    # --- confirmations --------------------------------------------------------------------
+
+    def finished(self, offsets: range, asked: int) -> None:
+        """A leader has confirmed that these records are accepted or rejected."""
+        life = self.life
+        if life is not None and life.began < asked:
+            for offset in offsets:
+                self.require(
+                    offset in life.final or offset < life.origin, life.rule_of_final(offset),
+                    f"the acknowledgement of offset {offset} is confirmed, but not committed",
+                )  # fmt: skip
+
+    def was_reset(self, start: int | None, asked: int) -> None:
+        """An administrator is told that the state was reset to `start`, or deleted if that is
+        None."""
+        lives = self.lives_since(asked)
+        if start is None:
+            is_done = not lives or lives[0].began > asked or lives[0].ended != NEVER
+        else:
+            is_done = any(life.began > asked and life.first_start == start for life in lives)
+        self.require(is_done, "SHR-8", "a reset or deletion is confirmed, but not committed")
+
+    def unfinished(self) -> str:
+        """Why not every committed record is final yet (SHR-4, SHR-11); empty when they are."""
+        life, end = self.life, self.log.committed_end
+        start = life.snapshot.start_offset if life is not None else NO_START
+        return f"{self.key.group} is at {start} of {end} in {self.log.tp}" if start < end else ""
+
+
+def _differs(one: ShareSnapshotValue, other: ShareSnapshotValue) -> bool:
+    """Whether two snapshots differ in more than the epochs that fence leaders."""
+    names = "create_timestamp", "snapshot_epoch", "writer_epoch", "start_offset", "state_batches"
+    return any(getattr(one, name) != getattr(other, name) for name in names)
+
+
+def _final_ranges(snapshot: ShareSnapshotValue) -> set[int]:
+    """The final offsets from the start offset on."""
+    return {
+        offset
+        for batch in snapshot.state_batches
+        if batch.delivery_state != DeliveryState.AVAILABLE
+        for offset in range(batch.first_offset, batch.last_offset + 1)
+    }

@@ -1,0 +1,148 @@
+"""The rules of share groups refuse wrong histories, and accept the right ones next to them."""
+
+import itertools
+
+import pytest
+
+from kcluster.check.deletions import Deletions
+from kcluster.check.partition import PartitionTruth
+from kcluster.check.seen import BatchSeen, InvariantViolated
+from kcluster.check.share_deliveries import Deliveries, Session
+from kcluster.check.share_states import ShareState, Terms
+from kcluster.model import TopicId, TopicPartition
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+from kcluster.wire.share_commands import ShareKey
+from kcluster.wire.share_state_records import ShareSnapshotValue, StateBatch
+
+KEY = ShareKey("g", TopicId(b"t" * 16), 0)
+TERMS = Terms(1000, delivery_limit=2, lock_limit=5, is_earliest=True, is_read_committed=False)
+
+
+class Story:
+    """A share-partition of ten records that begins at offset 0, with two members."""
+
+    def __init__(self):
+        log = PartitionTruth(TopicPartition("t", 0))
+        log.commit(BatchSeen(0, 9, 0, 0), "")
+        self.deletions = Deletions()
+        self.state = ShareState(KEY, TERMS, log, self.deletions)
+        self.deliveries = Deliveries(self.state)
+        self.moment = itertools.count(1).__next__
+        self.a, self.b = Session("a"), Session("b")
+        self.a.open(1, self.moment(), self.moment())
+        self.store(0, epoch=-1)
+
+    def store(self, start, *archived, epoch=0, decision=0, created=0):
+        snapshot = ShareSnapshotValue(
+            leader_epoch=epoch, writer_epoch=epoch, start_offset=start, decision_offset=decision,
+            create_timestamp=created, state_batches=[StateBatch(at, at, 4, 1) for at in archived],
+        )  # fmt: skip
+        self.state.committed(snapshot, self.moment())
+
+    def deliver(self, member, *offsets, at_ms=0, epoch=0, asked=None):
+        counts = dict.fromkeys(offsets, 1)
+        self.deliveries.delivered(
+            member, counts, epoch, asked or self.moment(), self.moment(), at_ms
+        )
+
+    def send(self, kind, offset):
+        self.deliveries.acknowledging(self.a, range(offset, offset + 1), kind)
+
+
+@pytest.fixture
+def story():
+    story = Story()
+    story.deliver(story.a, 0, 1)
+    return story
+
+
+def breaks(rule):
+    return pytest.raises(InvariantViolated, match=f"^{rule} ")
+
+
+def test_a_locked_record_goes_to_another_member_only_after_its_lock_or_its_leader(story):
+    with breaks("SHR-1"):
+        story.deliver(story.b, 0, at_ms=999)
+    story.deliver(story.b, 0, at_ms=1000)
+    story.deliver(story.a, 0, at_ms=1000, epoch=1)
+
+
+def test_a_confirmed_renewal_extends_a_lock(story):
+    story.send(AcknowledgeType.RENEW, 0)
+    story.deliveries.acknowledged(story.a, range(1), AcknowledgeType.RENEW, 0, (500, 501))
+    with breaks("SHR-1"):
+        story.deliver(story.b, 0, at_ms=1499)
+
+
+def test_an_accepted_record_is_delivered_only_to_a_fetch_from_before_its_commit(story):
+    story.send(AcknowledgeType.ACCEPT, 0)
+    with breaks("SHR-2"):
+        story.state.finished(range(1), story.moment())
+    early = story.moment()
+    story.store(1)
+    with breaks("SHR-2"):
+        story.deliver(story.b, 0, at_ms=2000)
+    story.deliver(story.b, 0, at_ms=2000, asked=early)
+
+
+def test_a_record_is_final_only_after_its_last_delivery_or_its_deletion(story):
+    story.deliver(story.b, 0, at_ms=1000)
+    story.store(1)
+    story.deletions.starts[KEY.topic_id, 0] = 3
+    story.store(3)
+    with breaks("SHR-3"):
+        story.store(4)
+
+
+def test_a_later_record_is_not_delivered_before_one_whose_lock_has_ended(story):
+    story.deliver(story.b, 2, at_ms=900)
+    with breaks("SHR-4"):
+        story.deliver(story.b, 3, at_ms=1100)
+
+
+def test_an_archived_record_stays_in_the_state(story):
+    story.send(AcknowledgeType.REJECT, 1)
+    story.store(0, 1)
+    with breaks("SHR-5"):
+        story.store(0)
+
+
+def test_the_limit_counts_from_the_first_record_that_is_not_final(story):
+    story.deliver(story.b, 2, 3, 4)
+    with breaks("SHR-6"):
+        story.deliver(story.b, 5)
+
+
+def test_a_leader_neither_delivers_nor_writes_after_a_newer_one_has_delivered(story):
+    story.deliver(story.b, 0, epoch=1)
+    with breaks("SHR-7"):
+        story.deliver(story.a, 2)
+    with breaks("SHR-7"):
+        story.store(0)
+
+
+def test_no_state_from_before_a_reset_is_used(story):
+    story.state.resets.add(5)
+    story.store(5, epoch=-1, decision=1, created=1)
+    with breaks("SHR-8"):
+        story.deliver(story.b, 2)
+    with breaks("SHR-8"):
+        story.store(5, decision=1)
+
+
+def test_a_session_ends_with_the_connection_that_has_opened_it_last(story):
+    story.a.open(2, story.moment(), story.moment())
+    story.a.disconnected(1, story.moment(), 10)
+    with breaks("SHR-9"):
+        story.a.was_not_found()
+    story.a.disconnected(2, story.moment(), 10)
+    story.a.was_not_found()
+    with breaks("SHR-9"):
+        story.deliver(story.b, 2, at_ms=10)
+
+
+def test_a_group_is_finished_when_its_start_offset_is_the_end_of_the_log(story):
+    assert story.state.unfinished() == "g is at 0 of 10 in t-0"
+    story.deletions.starts[KEY.topic_id, 0] = 10
+    story.store(10)
+    assert not story.state.unfinished()

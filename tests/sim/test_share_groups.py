@@ -1,0 +1,25 @@
+"""Share groups with simulated faults: SHR-1 to SHR-12 hold, and every record becomes final."""
+
+import pytest
+
+from kcluster.sim.options import draw
+from kcluster.sim.simulation import Simulation
+from kcluster.sim.trial import Trial, run
+from tests.seeds import quick_first
+
+
+@pytest.mark.parametrize("seed", quick_first([2, 3, 4, 19], 1))
+def test_share_groups_survive_the_faults_of_a_seed(seed):
+    trial = Trial(seed, share_groups=1)
+    outcome = run(trial)
+    assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.command('--trace')}"
+    assert outcome.reached.keys() & {"last permitted delivery", "lock renewed"}
+
+
+def test_the_seed_decides_on_share_groups_unless_their_number_is_given():
+    seeds = {draw(seed).share_groups: seed for seed in range(1, 30)}
+    assert seeds.keys() == {0, 1, 2}
+    for drawn, seed in seeds.items():
+        assert len(Simulation(seed).shares.plans) == drawn
+        assert not Simulation(seed, share_groups=0).shares.plans
+    assert Trial(1, share_groups=0).command() == "kcluster sim --seed 1 --share-groups 0"
