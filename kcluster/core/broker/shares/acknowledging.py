@@ -92,8 +92,8 @@ def _runs(batches: Sequence[AcknowledgementBatch], *, renews: bool) -> list[Run]
     last_kind = AcknowledgeType.RENEW if renews else AcknowledgeType.REJECT
     for batch in batches:
         first, end, kinds = batch.first_offset, batch.last_offset + 1, batch.acknowledge_types
-        if first >= end or (runs and first < runs[-1].end):
-            raise ApiError(ErrorCode.INVALID_REQUEST, "The offsets do not rise.")
+        if not (runs[-1].end if runs else 0) <= first < end:
+            raise ApiError(ErrorCode.INVALID_REQUEST, "The offsets are negative, or do not rise.")
         if len(kinds) not in (1, end - first):
             text = "A batch needs one acknowledge type, or one for each offset."
             raise ApiError(ErrorCode.INVALID_REQUEST, text)

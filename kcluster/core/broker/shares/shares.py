@@ -30,6 +30,9 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
     from kcluster.wire.monitoring import SharePartitionState
 
+MEMBER_ID_MAX: Final = 36
+"""The length of a UUID as text. Kafka refuses longer ids too."""
+
 IDLE_MS: Final = 60_000
 """A session on ZeroMQ ends when it has had no request for this time and the lock duration."""
 
@@ -100,8 +103,9 @@ class Shares:
     ) -> Session:
         """The session that a request with this epoch opens or continues. Raises ApiError."""
         self.check_enabled()
-        if not group_id or not member_id:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "GroupId and MemberId can't be empty.")
+        if not group_id or not member_id or len(member_id) > MEMBER_ID_MAX:
+            text = f"A GroupId is needed, and a MemberId of 1 to {MEMBER_ID_MAX} characters."
+            raise ApiError(ErrorCode.INVALID_REQUEST, text)
         session = self.sessions.get((group_id, member_id))
         if epoch == OPENS:
             session = session or self._new_session(group_id, member_id, connection)

@@ -97,6 +97,7 @@ def test_acknowledgements_of_a_partition_fail_together() -> None:
     "acks",
     [
         [(1, 0, ACCEPT)],
+        [(-5, -4, ACCEPT)],
         [(0, 1, ACCEPT), (1, 2, ACCEPT)],
         [(0, 2, [ACCEPT, ACCEPT])],
         [(0, 0, [])],
