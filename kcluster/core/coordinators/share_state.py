@@ -13,6 +13,7 @@ KIP-932 and Kafka's ShareCoordinatorShard.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -44,6 +45,9 @@ if TYPE_CHECKING:
 SNAPSHOT_EPOCHS: Final = 1 << 31
 """Snapshot epochs are counted modulo this number."""
 
+DELETIONS_MAX: Final = 10_000
+"""How many deleted states a shard remembers."""
+
 
 class ShareStateShard(Shard):
     def __init__(
@@ -57,6 +61,8 @@ class ShareStateShard(Shard):
         self._write_timeout_ms = write_timeout_ms
         self._image = image
         self.states: dict[ShareKey, ShareSnapshotValue] = {}
+        self._deleted: OrderedDict[ShareKey, Decision] = OrderedDict()
+        """The latest deletions, so that a late `Initialize` does not bring a state back (SHR-8)."""
 
     @property
     def commit_timeout_ms(self) -> int:
@@ -98,12 +104,17 @@ class ShareStateShard(Shard):
         key = command.key
         stored = self.states.get(key)
         if isinstance(command, Initialize | Delete):
-            if stored is not None and _decision_of(stored) >= command.decision:
+            last = self._deleted.get(key) if stored is None else _decision_of(stored)
+            if last is not None and last >= command.decision:
                 return None  # the command is repeated, or late
             if isinstance(command, Initialize):
                 self._put(turn, key, self._initial(turn, command, stored))
-            elif stored is not None:
+                return None
+            if stored is not None:
                 self._put(turn, key, None)
+            self._deleted[key] = command.decision
+            if len(self._deleted) > DELETIONS_MAX:
+                self._deleted.popitem(last=False)
             return None
         if stored is None:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
@@ -159,7 +170,10 @@ class ShareStateShard(Shard):
         if self.phase is not Phase.ACTIVE:
             return
         image = self._image()
-        topics = image.topic_names if OFFSETS_TOPIC in image.topics else {}
+        topics = image.topic_names
+        if OFFSETS_TOPIC not in image.topics:
+            topics = {}
+            self._deleted.clear()  # The decisions of a new topic begin at 0 again.
         for key in [key for key in self.states if key.topic_id not in topics]:
             try:
                 self._put(turn, key, None)

@@ -365,6 +365,8 @@ class SharePartition:
         if self._snapshot is None or self.flight is None:
             return Read(self.key, epoch)
         flight = self.flight
+        # Offsets above the high watermark come from a reset, or from the log of an earlier leader.
+        is_of_this_log = flight.end <= self.replica.log.high_watermark
         self._snapshot = msgspec.structs.replace(
             self._snapshot,
             snapshot_epoch=(self._snapshot.snapshot_epoch + 1) % SNAPSHOT_EPOCHS,
@@ -373,7 +375,7 @@ class SharePartition:
                 each.end - each.first for each in flight.ranges if each.state in FINAL
             ),
             state_batches=flight.stored(),
-            writer_epoch=epoch,
+            writer_epoch=epoch if is_of_this_log else self._snapshot.writer_epoch,
         )
         return Write(self.key, self._snapshot)
 
@@ -421,8 +423,7 @@ class SharePartition:
             return
         log = self.replica.log
         _, end = log.epochs.end_offset_for_client(snapshot.writer_epoch, log.log_end_offset)
-        end = end if end >= 0 else log.log_end_offset
         self.flight = InFlight(snapshot.start_offset, snapshot.state_batches)
-        if end < self.flight.end:
+        if 0 <= end < self.flight.end:
             self.flight.cut(end)
             self._doubted = self._change()

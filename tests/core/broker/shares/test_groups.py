@@ -180,6 +180,29 @@ def test_a_late_reset_changes_nothing() -> None:
     assert queue.stored() == (2, [])
 
 
+def test_a_late_reset_does_not_bring_a_deleted_state_back() -> None:
+    queue = Queue().fill(5)
+    queue.say(reset_to(4), 0)
+    late = list(queue.stage.wires)
+    queue.settle()
+    queue.stage[1].answer()
+    queue.ask(DeleteGroupsRequest(["g"]), 2)
+    queue.stage.wires = late
+    queue.settle()
+    assert queue.worker().fetch() == [(0, 4, 1)]
+
+
+def test_a_replaced_leader_with_a_shorter_log_does_not_lower_a_reset() -> None:
+    queue = Queue(3).fill(2)
+    queue.elect(ORDERS, 2, isr=[2, 3], to=[2, 3])
+    old = queue.fill(3, to=2).worker("old")
+    queue.ask(reset_to(4), 0)
+    assert old.fetch() == []
+    old.hang_up()
+    queue.worker("another").fetch()
+    assert queue.worker("new", to=2).fetch() == [(4, 4, 1)]
+
+
 def test_deleted_offsets_and_groups_leave_no_state() -> None:
     queue = Queue(2)
     queue.worker()
