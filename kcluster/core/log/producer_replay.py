@@ -1,16 +1,18 @@
-"""Computes the state of a log's producers after a restart or a truncation.
+"""Computes the state of a log's producers after a restart or a truncation, or at an earlier offset.
 
 With the newest readable snapshot, only the batches after it have to be read.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kcluster.config import LONG_MAX
 from kcluster.core.log.producers import Producers
 from kcluster.core.turn import Buffer
 from kcluster.wire.batch_header import Field, Header, size_of
+from kcluster.wire.markers import read_marker
 from kcluster.wire.records import CONTROL, HEADER
 
 if TYPE_CHECKING:
@@ -22,9 +24,36 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
 
     Aborted transactions are added to the indexes of their segments. If segments from offset `upto`
     on lack theirs, only snapshots up to there are used."""
+    log.producers = _newest_snapshot(log, min(log.log_end_offset, upto))
+    offset = log.producers.end_offset
+    for header, batch in _written_batches(log, offset, min(log.written_end, log.log_end_offset)):
+        log.replay_producer(header, batch)
+    for header, staged in _staged_batches(log):
+        if (
+            header[Field.PRODUCER_ID] >= 0
+            and offset <= header[Field.BASE_OFFSET] < log.log_end_offset
+        ):
+            log.replay_producer(header, staged)
+
+
+def producers_at(log: LogState, offset: int) -> Producers:
+    """The state that the producers had when the log ended at `offset`, which is not above the
+    written end. Raises CorruptLogError."""
+    producers = _newest_snapshot(log, offset)
+    for header, batch in _written_batches(log, producers.end_offset, offset):
+        if not header[Field.ATTRIBUTES] & CONTROL:
+            producers.update(header, header[Field.BASE_OFFSET], header[Field.MAX_TIMESTAMP])
+        elif (marker := read_marker(batch)) is not None:
+            producers.end_transaction(header, marker, log.high_watermark)
+    return producers
+
+
+def _newest_snapshot(log: LogState, upto: int) -> Producers:
+    """The state in the newest readable snapshot up to offset `upto`; its `end_offset` is that of
+    the snapshot. Without one, the state is empty and ends where the first segment begins."""
     producers, offset = Producers(), log.chain.bases[0]
     for candidate in reversed(log.snapshots.offsets):
-        if not log.chain.bases[0] <= candidate <= min(log.log_end_offset, upto):
+        if not log.chain.bases[0] <= candidate <= upto:
             continue
         found = log.snapshots.read(candidate)
         # If a snapshot is missing or damaged, an older one and more batches give the same state.
@@ -32,26 +61,26 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
             producers, offset = found, candidate
             break
     producers.end_offset = offset
-    log.producers = producers
-    end_offset = min(log.written_end, log.log_end_offset)
+    return producers
+
+
+def _written_batches(
+    log: LogState, offset: int, end_offset: int
+) -> Iterator[tuple[Header, Buffer]]:
+    """(header, bytes) of the batches in [`offset`, `end_offset`) that have a producer id. The bytes
+    are read only for control batches, and are empty for others."""
+    if offset >= end_offset:
+        return
     for segment in log.chain.items[log.chain.locate(offset) :]:
-        if offset >= end_offset:
-            break
         start, _ = segment.find(max(offset, segment.base_offset))
         for position, header in segment.headers(start, segment.written_size):
             if header[Field.BASE_OFFSET] >= end_offset:
-                break
+                return
             if header[Field.PRODUCER_ID] >= 0 and header[Field.BASE_OFFSET] >= offset:
                 batch: Buffer = b""
                 if header[Field.ATTRIBUTES] & CONTROL:
                     batch = segment.files.read(segment.path, position, size_of(header))
-                log.replay_producer(header, batch)
-    for header, staged in _staged_batches(log):
-        if (
-            header[Field.PRODUCER_ID] >= 0
-            and offset <= header[Field.BASE_OFFSET] < log.log_end_offset
-        ):
-            log.replay_producer(header, staged)
+                yield header, batch
 
 
 def _staged_batches(log: LogState) -> list[tuple[Header, memoryview]]:

@@ -24,9 +24,11 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.log import ages
+from kcluster.core.log.producer_replay import producers_at
+from kcluster.core.log.producers import Producers
 from kcluster.core.log.segment import DELETED, Segment
 from kcluster.core.turn import Delete, Timer, Turn
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
@@ -157,9 +159,24 @@ def _drop_first(log: LogState, turn: Turn, cause: str) -> None:
 def _keep_producers(log: LogState, turn: Turn, offset: int) -> None:
     """Write a snapshot of the producers whose batches are deleted, as nothing else on disk has
     their state. `roll` has written one, too, but a power failure may have damaged it, as in Kafka.
-
-    That snapshot is preferred if it is readable: it also has batches that `log.producers` has since
-    replaced by later ones, which a truncation may remove again."""
-    producers = log.snapshots.find(turn, offset) or log.producers.below(offset)
+    """
+    producers = _producers_below(log, turn, offset)
     if len(producers):
         log.snapshots.write(turn, offset, producers, durable=True)
+
+
+def _producers_below(log: LogState, turn: Turn, offset: int) -> Producers:
+    """The state of the batches below `offset`. It must not depend on uncommitted batches, which a
+    truncation may remove again. `log.producers` does depend on them: they end transactions, raise
+    epochs and replace earlier batches."""
+    # Compaction deletes the snapshots of the segments that it has cleaned, but leaves a later one.
+    for candidate in log.snapshots.offsets:
+        if offset <= candidate <= max(offset, log.high_watermark):
+            found = log.snapshots.find(turn, candidate)
+            if found is not None:
+                return found if candidate == offset else found.below(offset)
+    try:
+        return producers_at(log, offset)
+    except CorruptLogError:
+        # Damage in a segment must not prevent its deletion.
+        return log.producers.below(offset)

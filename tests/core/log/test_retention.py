@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from random import Random
+from unittest import mock
 
 import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core import traces
+from kcluster.core.log.damage import MAGIC_POSITION
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import Producers
 from kcluster.core.log.retention import DeletionDue, delete_files
+from kcluster.core.log.segment import Segment
 from kcluster.errors import ApiError, ErrorCode
 from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.core.log.transacting import end, transactional
 
 SIZE = len(batch(size=100))
 
@@ -225,6 +229,65 @@ def test_a_truncation_brings_back_the_producers_earlier_batches() -> None:
     bench.log.truncate_to(bench.turn, 9)
     epoch, batches = bench.log.producers.view()[7]
     assert (epoch, [first for first, *_ in batches]) == (0, [4, 5, 6, 7, 8])
+
+
+def with_a_transaction_and_no_snapshots() -> Bench:
+    """Producer 7 has an open transaction at offset 0, in a sealed segment of its own."""
+    bench = Bench()
+    bench.produce(transactional(7))
+    bench.log.roll(bench.turn)
+    bench.shut_down()
+    del bench.disk.files[bench.log.snapshots.path(1)]
+    bench.reopen(Restart.CLEAN).set_high_watermark(1)
+    return bench
+
+
+def test_a_truncated_marker_reopens_a_deleted_transaction_whose_snapshot_was_lost() -> None:
+    bench = with_a_transaction_and_no_snapshots()
+    end(bench, 7, epoch=1)
+    bench.commit()
+    bench.log.advance_log_start(bench.turn, 1)
+    bench.commit()
+    bench.log.truncate_to(bench.turn, 1)
+    assert bench.log.producers.transactions.open == {7: 0}
+    assert bench.produce(transactional(7, 1, epoch=0)).base_offset == 1
+
+
+def test_a_damaged_segment_without_a_snapshot_is_deleted_and_its_producers_are_kept() -> None:
+    bench = with_a_transaction_and_no_snapshots()
+    bench.disk.files[bench.log.chain.items[0].path].data[MAGIC_POSITION] ^= 0xFF
+    bench.log.advance_log_start(bench.turn, 1)
+    bench.log_start_offset = 1
+    bench.commit()
+    log = bench.reopen()
+    assert (log.chain.bases, log.producers.transactions.open) == ([1], {7: 0})
+
+
+def test_a_truncated_marker_is_forgotten_when_the_deleted_segments_had_no_producers() -> None:
+    bench = filled(LogConfig(), 1)
+    bench.log.roll(bench.turn)
+    end(bench, 7, epoch=1)
+    bench.commit()
+    bench.log.advance_log_start(bench.turn, 1)
+    bench.commit()
+    bench.log.truncate_to(bench.turn, 1)
+    assert bench.log.producers.ids() == []
+
+
+def test_a_later_committed_snapshot_replaces_the_reading_of_deleted_segments() -> None:
+    """Compaction deletes the earlier snapshots, so this is no rare case."""
+    bench = Bench(segments_of(1))
+    for n in range(3):
+        bench.produce(batch(size=100, producer_id=7, producer_epoch=0, base_sequence=n))
+        bench.commit()
+    bench.log.snapshots.delete_below(bench.turn, 2)
+    bench.log.set_high_watermark(2)
+    bench.commit()
+    with mock.patch.object(Segment, "headers", side_effect=AssertionError):
+        bench.log.advance_log_start(bench.turn, 1)
+    kept = bench.log.snapshots.find(bench.turn, 1)
+    assert kept is not None
+    assert kept.view() == {7: (0, [(0, 0, 0, 0, WALL_MS)])}
 
 
 def test_a_snapshot_written_in_the_same_turn_is_kept() -> None:
