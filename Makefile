@@ -128,11 +128,11 @@ SEEDS ?= 1000
 sim: $(RUN_READY)
 	$(PY) -m kcluster.cli.main sim --seeds $(SEEDS)
 
-# FUZZ_SECONDS of each target under atheris, then MODEL_EXAMPLES of each model. FUZZ_CORPUS, a
-# directory, keeps what was learnt from run to run.
+# FUZZ_SECONDS of each target under atheris, then all property tests with new examples:
+# MODEL_EXAMPLES of each model. FUZZ_CORPUS, a directory, keeps what was learnt from run to run.
 fuzz: $(FUZZ_READY)
 	$(PY) -m tests.fuzz.run --seconds $(FUZZ_SECONDS) $(if $(FUZZ_CORPUS),--corpus $(FUZZ_CORPUS))
-	MODEL_EXAMPLES=$(MODEL_EXAMPLES) $(PY) -m pytest -n 0 --timeout 0 $(wildcard tests/core/*/test_*_model.py)
+	MODEL_EXAMPLES=$(MODEL_EXAMPLES) $(PY) -m pytest -n 0 --timeout 0 -m hypothesis --hypothesis-profile=random
 
 # How many seeds it takes to notice each historical bug.
 mutants: $(TEST_READY)

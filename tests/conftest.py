@@ -1,5 +1,7 @@
-"""For all tests: what Hypothesis tries may take as long as it does, Ctrl-C is heard, and hints
-name the command `kcluster`, as they do where an environment is active.
+"""For all tests: Hypothesis tries the same examples in every run and gives them no deadline, Ctrl-C
+is heard, and hints name the command `kcluster`, as they do where an environment is active.
+
+With `--hypothesis-profile=random`, as in `make fuzz`, Hypothesis draws new examples.
 
 A shell starts what it runs in the background with SIGINT ignored, and children inherit that.
 """
@@ -14,14 +16,27 @@ from pathlib import Path
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', '')}"
 
-settings.register_profile("untimed", deadline=None)
-settings.load_profile("untimed")
+settings.register_profile("random", deadline=None, derandomize=False)
+settings.register_profile("seeded", deadline=None, derandomize=True)
+settings.load_profile("seeded")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _examples_depend_on_the_seed_alone() -> Iterator[None]:
+    """Hypothesis also draws constants that it finds in the source of all imported modules. The
+    examples of a test would then depend on which other tests its process has loaded. Hypothesis has
+    no setting for this."""
+    with pytest.MonkeyPatch.context() as patch:
+        if settings().derandomize:
+            patch.setattr(providers, "_get_local_constants", providers.Constants)
+        yield
 
 
 @pytest.fixture(scope="session")
