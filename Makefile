@@ -48,12 +48,15 @@ setup-browser:
 test: test-macos-rules
 	@$(MAKE) --no-print-directory --jobs 3 check test-pure test-live
 
-# Never writes. Types are also checked as on macOS, where some functions are missing.
+# Never writes. Types are also checked as on macOS, where some functions are missing. That concerns
+# only the files that import a module of the operating system.
+SYSTEM_MODULES = os|posix|sys|errno|fcntl|resource|signal|subprocess|socket|ssl|select|selectors|asyncio|threading|time|termios|tty|mmap|ctypes|stat|shutil
 check: $(TEST_READY)
 	$(PY) -m ruff format --check .
 	$(PY) -m ruff check .
 	$(PY) -m mypy --platform linux
-	$(PY) -m mypy --platform darwin --cache-dir .mypy_cache/darwin
+	$(PY) -m mypy --platform darwin --cache-dir .mypy_cache/darwin --follow-imports silent \
+		$$(grep -rlE --include='*.py' '^ *(import|from) ($(SYSTEM_MODULES))([ .]|$$)' kcluster)
 	$(BIN)lint-imports --no-logo
 
 fix: $(TEST_READY)
