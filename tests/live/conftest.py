@@ -30,11 +30,16 @@ from tests.live import killing
 from tests.live.killing import Brokers, KclusterBrokers, PeerBrokers
 
 HEALTHY_S = 30
-POLL_S = 0.01
+POLL_S, POLL_MAX_S = 0.01, 0.1
+"""The pause between two looks grows from the first to the second. A status takes 3 ms of processor
+time, and 12 ms with 180 partitions."""
 CONSUMER_GROUP_OPTIONS = {"group.consumer.heartbeat.interval.ms": "500"}
 """As often as the members of other groups are heard. Their sessions stay as long as they are:
 librdkafka may wait for 10 s before it connects to a broker again."""
-DOCS = Path(__file__).with_name("test_docs.py")
+LONG_FILES = {
+    Path(__file__).with_name(f"test_{name}.py")
+    for name in ("docs", "top", "stock_clients", "produce_and_consume")
+}
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -43,8 +48,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Tests of the documentation begin first, because no other file takes as long."""
-    items.sort(key=lambda item: item.path != DOCS)
+    """Long files begin first. Otherwise they would still run when the other workers are idle."""
+    items.sort(key=lambda item: item.path not in LONG_FILES)
 
 
 class LiveCluster:
@@ -112,10 +117,11 @@ class LiveCluster:
         self, is_true: Callable[[ClusterSnapshot], bool], what: str, timeout_s: float = HEALTHY_S
     ) -> ClusterSnapshot:
         """Until the status says so; fails loudly when it does not in time."""
-        deadline = time.monotonic() + timeout_s
+        deadline, pause_s = time.monotonic() + timeout_s, POLL_S
         while not is_true(status := self.status()):
             assert time.monotonic() < deadline, f"not in time: {what}; {status.problems}"
-            time.sleep(POLL_S)
+            time.sleep(pause_s)
+            pause_s = min(pause_s * 1.25, POLL_MAX_S)
         return status
 
     def wait_healthy(self) -> ClusterSnapshot:

@@ -286,7 +286,7 @@ def test_a_load_that_cannot_start_says_why(
 
 
 def test_a_supervisor_that_ends_leaves_a_screen_that_says_so(
-    own_cluster: Callable[..., LiveCluster],
+    own_cluster: Callable[..., LiveCluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = own_cluster("brief", brokers=1)
 
@@ -296,6 +296,8 @@ def test_a_supervisor_that_ends_leaves_a_screen_that_says_so(
             screen = Screen(app, pilot)
             await screen.until_seen("HEALTHY")
             await asyncio.to_thread(ok, "down", "-c", "brief")
+            # The supervisor stays a zombie of this process, so only its silence shows its end.
+            monkeypatch.setattr("kcluster.observe.watch.SILENT_S", 1.0)
             await screen.until_seen("NO ANSWER")
             await screen.press("q")
             assert app.return_value == "running"
