@@ -147,12 +147,17 @@ class ShareState:
         )  # fmt: skip
         if decision != self._decision:
             self._decision, self.decided = decision, moment
-        if life is None or (snapshot.writer_epoch < 0 and _differs(snapshot, life.snapshot)):
+        epoch = max(snapshot.leader_epoch, snapshot.writer_epoch)
+        if life is None:
             life = self._begin(snapshot, moment)
         elif _differs(snapshot, life.snapshot):
-            self._written(life, snapshot, moment)
+            is_new = snapshot.create_timestamp != life.snapshot.create_timestamp
+            if snapshot.writer_epoch < 0 and (is_new or self.decided == moment):
+                life = self._begin(snapshot, moment)
+            else:
+                self._written(life, snapshot, epoch, moment)
         life.snapshot = snapshot
-        life.epochs.setdefault(max(snapshot.leader_epoch, snapshot.writer_epoch), moment)
+        life.epochs.setdefault(epoch, moment)
 
     def _begin(self, snapshot: ShareSnapshotValue, moment: int) -> Life:
         start, before = snapshot.start_offset, self.life
@@ -166,9 +171,9 @@ class ShareState:
         self.lives.append(Life(snapshot, moment, start, origin))
         return self.lives[-1]
 
-    def _written(self, life: Life, snapshot: ShareSnapshotValue, moment: int) -> None:
-        """Check a snapshot that a leader has written."""
-        before, start, epoch = life.snapshot, snapshot.start_offset, snapshot.writer_epoch
+    def _written(self, life: Life, snapshot: ShareSnapshotValue, epoch: int, moment: int) -> None:
+        """Check a snapshot that the leader of `epoch` has written."""
+        before, start = life.snapshot, snapshot.start_offset
         self.require(
             snapshot.create_timestamp == before.create_timestamp, "SHR-8",
             f"a leader has stored a state from before the reset to {life.first_start}",

@@ -34,12 +34,13 @@ from kcluster.sim.group_mutants import GROUP_MUTANTS
 from kcluster.sim.log_mutants import LOG_MUTANTS
 from kcluster.sim.mutant import Load, Mutant
 from kcluster.sim.replication_mutants import REPLICATION_MUTANTS
+from kcluster.sim.share_mutants import SHARE_MUTANTS
 from kcluster.sim.simulation import Simulation
 from kcluster.sim.starter import end_with_starter
 from kcluster.sim.transaction_mutants import TRANSACTION_MUTANTS
 
 MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS
-ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS
+ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS
 
 STARTS = (1, 1001, 2001)
 SEEDS_MAX = 1000
@@ -73,6 +74,18 @@ BUGS: dict[str, tuple[str, ...]] = {
     "TXN-8": ("KAFKA-9666", "KAFKA-19367", "KAFKA-20090"),
     "TXN-10": ("KAFKA-8351", "KAFKA-14055"),
     "TXN-14": ("KAFKA-9144",),
+    "SHR-1": ("KAFKA-18084", "KAFKA-19954"),
+    "SHR-2": ("KAFKA-19476",),
+    "SHR-3": ("KAFKA-18494", "KAFKA-20742"),
+    "SHR-4": ("KAFKA-19476",),
+    "SHR-5": ("KAFKA-19476",),
+    "SHR-6": ("KAFKA-19555",),
+    "SHR-7": ("KAFKA-17796",),
+    "SHR-8": ("KAFKA-20910",),
+    "SHR-9": ("KAFKA-19953", "KAFKA-19950"),
+    "SHR-10": ("KAFKA-19567",),
+    "SHR-11": ("KAFKA-17351",),
+    "SHR-12": ("KAFKA-19695",),
 }
 """The bugs that broke each invariant or rule in Kafka or another system."""
 

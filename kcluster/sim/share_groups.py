@@ -14,7 +14,7 @@ from kcluster.sim.clients import Call, SimClient, Sleep, Step, Task
 from kcluster.sim.group_clients import find_coordinator
 from kcluster.sim.rare import RareStates
 from kcluster.sim.share_members import ShareMember, SharePlan
-from kcluster.sim.share_watch import ShareClient, ShareWatch
+from kcluster.sim.share_watch import STATE_PARTITIONS, ShareClient, ShareWatch
 from kcluster.sim.watch import Watch
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
@@ -23,7 +23,7 @@ from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 SHARE_SETTINGS: Final = {
     "group.share.session.timeout.ms": "1500",
     "group.share.heartbeat.interval.ms": "300",
-    "share.coordinator.state.topic.num.partitions": "2",
+    "share.coordinator.state.topic.num.partitions": str(STATE_PARTITIONS),
     "offsets.retention.check.interval.ms": "1000",
     "log.cleaner.backoff.ms": "1000",
 }

@@ -16,13 +16,15 @@ from typing import Any, Final, NamedTuple
 
 from kcluster.check.deletions import NEVER
 from kcluster.check.seen import require
-from kcluster.check.share_deliveries import Deliveries, Session
+from kcluster.check.share_deliveries import TIMER_MS, Deliveries, Session
 from kcluster.check.share_states import RULES, ShareState, Terms
 from kcluster.client_core.exchange import broker_of_connection
+from kcluster.core.broker import leadership
 from kcluster.core.broker.bus_requests import RESPONSE_MS
+from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
 from kcluster.core.turn import Disconnected, Event, Received, Request, StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, SHARE_STATE_TOPIC, TopicId, TopicPartition
+from kcluster.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.sim.clients import Call, SimClient
 from kcluster.sim.process import Asked, Process
 from kcluster.sim.watch import Watch, batches_seen
@@ -35,9 +37,10 @@ from kcluster.wire.messages.share_acknowledge import AcknowledgeType, ShareAckno
 from kcluster.wire.messages.share_fetch import ShareFetchRequest
 from kcluster.wire.share_commands import ShareKey, decode_results
 
-REACTION_MS: Final = 60
-"""How long after a cause a fetch may be answered: a broker holds back the result of a failed
-command for a moment."""
+FAILURE_MS: Final = LONGEST_PAUSE_MS + TIMER_MS
+"""How long a broker may hold back the result of a failed command."""
+
+STATE_PARTITIONS: Final = 2
 
 _FENCES: Final[dict[int, str]] = {
     ErrorCode.FENCED_LEADER_EPOCH: "share leader fenced",
@@ -55,13 +58,20 @@ class _Broker:
     causes: set[int] = field(default_factory=set)
     """The times at which a waiting fetch may have got something to answer."""
     stamp: object = None
+    paused_us: int = 0
+    has_stood_still: bool = False
     commands: list[int] = field(default_factory=list)
     """The correlation ids of the present turn's requests to share coordinators."""
     uncaused: set[int] = field(default_factory=set)
     """Those of all requests that were sent only because a fetch had waited for its whole time."""
+    failing_until_ms: dict[int | None, int] = field(default_factory=dict)
+    """Until when each unanswered request may end with a failure; under None, any other one."""
 
     def has_cause(self, now_ms: int) -> bool:
-        return not self.causes.isdisjoint(range(now_ms - REACTION_MS, now_ms + 1))
+        """Whether a cause may have come up at this time."""
+        if self.has_stood_still or now_ms <= max(self.failing_until_ms.values(), default=-1):
+            return True
+        return not self.causes.isdisjoint(range(now_ms - TIMER_MS, now_ms + 1))
 
 
 class _Sent(NamedTuple):
@@ -140,6 +150,8 @@ class ShareWatch:
         broker, now_ms = self._brokers[process.incarnation], self._cluster.now_ms
         stamp = self._stamp_of(process)
         is_cause, broker.stamp = stamp != broker.stamp, stamp
+        may_fail = self._lacks_coordinator(process) or process.paused_us != broker.paused_us
+        broker.paused_us = process.paused_us
         for event in events:
             if isinstance(event, Request | Disconnected):
                 is_cause |= event.connection in self._connections
@@ -147,22 +159,33 @@ class ShareWatch:
                 for session in broker.sessions.values():
                     session.disconnected(event.connection, next(self.moments), now_ms)
             elif isinstance(event, StoodStill):
-                # The broker postpones the ends of its locks.
+                # The broker postpones the ends of its locks, to a time that is not known here.
+                broker.has_stood_still = True
                 for session in broker.sessions.values():
                     for lock in session.locks:
                         lock.latest_ms = NEVER
-            elif isinstance(event, Received):
-                # A command fails when the process of its coordinator has ended.
-                is_cause |= isinstance(event.message, bus.Died | bus.Announce)
-                if isinstance(event.message, bus.ShareResponse):
-                    is_cause |= event.message.correlation not in broker.uncaused
-                    errors = (each.error for each in decode_results(event.payload[0]))
-                    self.reached.update(_FENCES[error] for error in errors if error in _FENCES)
+            elif isinstance(event, Received) and isinstance(event.message, bus.ShareResponse):
+                is_cause |= event.message.correlation not in broker.uncaused
+                errors = [each.error for each in decode_results(event.payload[0])]
+                self.reached.update(_FENCES[error] for error in errors if error in _FENCES)
+                until_ms = broker.failing_until_ms.pop(event.message.correlation, 0)
+                may_fail |= any(errors) or now_ms + FAILURE_MS >= until_ms
+        if may_fail:
+            broker.failing_until_ms[None] = now_ms + FAILURE_MS
         if is_cause:
             broker.causes.add(now_ms)
         elif broker.commands and not broker.has_cause(now_ms) and self._is_timeout(process):
             broker.uncaused.update(broker.commands)
+        broker.failing_until_ms |= dict.fromkeys(broker.commands, now_ms + RESPONSE_MS + FAILURE_MS)
         broker.commands.clear()
+
+    def _lacks_coordinator(self, process: Process) -> bool:
+        """Whether the broker knows no leader of a partition of the state topic."""
+        core: Any = process.core
+        return any(
+            leadership.current(core.known, core.members, SHARE_STATE_TOPIC, index)[0] == NO_LEADER
+            for index in range(STATE_PARTITIONS)
+        )
 
     def _is_timeout(self, process: Process) -> bool:
         """Whether the waiting time of a fetch at this broker has just ended."""
@@ -180,16 +203,15 @@ class ShareWatch:
             for tp, replica in core.replicas.items()
             if tp.topic in self._topics and replica.leader is not None
         ]
-        return logs, core.known.may_serve, core.image.next_offset, process.paused_us
+        return logs, core.known.may_serve, core.image.next_offset
 
     def _message_sent(self, source: int, target: int, message: bus.Message) -> None:
         if isinstance(message, bus.ShareRequest):
             broker = self._brokers[self._cluster.processes[source].incarnation]
             broker.commands.append(message.correlation)
-            broker.causes.add(self._cluster.now_ms + RESPONSE_MS)
 
     def _read_states(self) -> None:
-        for index in itertools.count():
+        for index in range(STATE_PARTITIONS):
             tp = TopicPartition(SHARE_STATE_TOPIC, index)
             if self._watch.state(tp) is None:
                 return

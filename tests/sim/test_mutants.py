@@ -25,6 +25,7 @@ from kcluster.sim.mutants import (
     GROUP_MUTANTS,
     INEXPRESSIBLE,
     MUTANTS,
+    SHARE_MUTANTS,
     TRANSACTION_MUTANTS,
     Catch,
     Hunt,
@@ -84,8 +85,14 @@ def test_every_rule_of_transactions_that_the_simulation_checks_has_a_mutant():
     assert {f"TXN-{number}" for number in range(1, 15)} - broken == {"TXN-9", "TXN-13"}
 
 
+def test_every_rule_of_share_groups_has_a_mutant():
+    broken = {part.strip() for mutant in ALL_MUTANTS.values() for part in mutant.breaks.split(",")}
+    assert {f"SHR-{number}" for number in range(1, 13)} <= broken
+
+
 def test_names_are_unique_and_have_no_spaces_or_capitals():
-    assert len(ALL_MUTANTS) == len(MUTANTS) + len(GROUP_MUTANTS) + len(TRANSACTION_MUTANTS)
+    parts = MUTANTS, GROUP_MUTANTS, TRANSACTION_MUTANTS, SHARE_MUTANTS
+    assert len(ALL_MUTANTS) == sum(map(len, parts))
     assert all(name == name.lower() and " " not in name for name in ALL_MUTANTS)
 
 
