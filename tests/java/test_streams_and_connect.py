@@ -36,7 +36,9 @@ def wait(is_true: Callable[[], object], process: subprocess.Popen[bytes], what: 
 
 
 @contextmanager
-def running(command: list[str], stdout: IO[str] | None = None) -> Iterator[subprocess.Popen[bytes]]:
+def running(
+    command: list[str], stdout: IO[str] | int | None = None
+) -> Iterator[subprocess.Popen[bytes]]:
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=stdout)
     try:
         yield process
