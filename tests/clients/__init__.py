@@ -16,6 +16,7 @@ Results hold nothing that differs from run to run. `expected/` has those of Apac
 `KCLUSTER_REWRITE=1 make test-clients KAFKA=HOST:PORT` writes them anew, and a person reads the
 difference.
 
-Two tests have programs of their own: `test_faults.py` tests what four of the clients do while
-requests fail, and `test_security.py` lets the last release of each client sign in.
+Some tests have programs of their own: `test_faults.py` tests what four of the clients do while
+requests fail, `test_security.py` lets the last release of each client sign in, and `test_share.py`
+has three clients in one share group.
 """

@@ -26,5 +26,5 @@ def test_each_program_has_expected_results_and_each_listed_difference_a_reason()
     for line in differences.LIST.read_text().splitlines():
         if line and not line.startswith(("#", " ")):
             question, _, reason = line.partition(": ")
-            assert question in questions | {release.name for release in RELEASES}
+            assert question in {*questions, "Share groups"} | {release.name for release in RELEASES}
             assert reason.endswith(".")

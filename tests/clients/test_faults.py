@@ -77,12 +77,12 @@ def rows_for(release: Release) -> Iterator[Row]:
 class Program:
     """A running program, and what it has printed."""
 
-    def __init__(self, command: list[str], bootstrap: str) -> None:
+    def __init__(self, command: list[str], bootstrap: str, prefix: str = "faults") -> None:
         self.results: dict[str, list[str]] = defaultdict(list)
         """By the name in the command."""
         self._news = threading.Condition()
         self._process = subprocess.Popen(
-            [*command, bootstrap, "faults"],
+            [*command, bootstrap, prefix],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
