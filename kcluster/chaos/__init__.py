@@ -6,6 +6,8 @@ The load
                     the clients and the topic of the test
     transaction_writer
                     writes in transactions
+    share_reader, share_group, deliveries
+                    the members of a share group, the group itself, and what they have seen
     workload        keys and values that say which send they belong to
     ledger          the outcome of every send, and the figures of all clients
     latencies, samples, waits
@@ -17,7 +19,7 @@ The load
 
 The verdict
     replicas        reads the batches of each replica
-    judge, transaction_judge
+    judge, transaction_judge, share_judge
                     compare all of these, and find lost, duplicated and reordered records
     verdict         the anomalies, and where they are
     findings        the cause of each, from the journal of the cluster

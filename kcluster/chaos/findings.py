@@ -35,9 +35,12 @@ from kcluster.wire.events import ClusterEvent
 FINDINGS_MAX: Final = 100
 """Maximum number of findings in a report: those with the most records."""
 
+OF_SHARE_GROUPS: Final = ("delivered-after-accept", "delivered-too-often", "archived-early")
+"""The anomalies of `share_judge`."""
+
 MAY_FOLLOW: Final = frozenset(
     {"lost-write", "inconsistent-offsets", "nonmonotonic-poll", "poll-skip", "unseen"}
-)
+).union(OF_SHARE_GROUPS)
 """Anomalies that an unclean election can cause: a shorter log replaces a longer one."""
 
 ANSWER_MS: Final = 15_000
@@ -64,6 +67,9 @@ WORDS: Final = {
     "poll-skip": "skipped by a reader",
     "unseen": "received by no reader",
     "aborted-read": "received from an aborted transaction",
+    "delivered-after-accept": "delivered after a confirmed acceptance",
+    "delivered-too-often": "delivered more often than the limit permits",
+    "archived-early": "archived before the last permitted delivery",
 }
 
 

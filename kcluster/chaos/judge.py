@@ -16,7 +16,7 @@ Some anomalies are allowed with some producer settings: see `is_promised`.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -114,9 +114,10 @@ class Judge:
         seen: Seen | None = None,
         *,
         is_drained: bool = False,
-    ) -> None:
-        """Check one partition. `begin_offset` is its end before the load. `is_drained`: the readers
-        have reached the end, so a record that they did not receive is an anomaly."""
+    ) -> Sequence[int]:
+        """Check one partition, and return the token at each offset from `begin_offset` on, which is
+        its end before the load. `is_drained`: the readers have reached the end, so a record that
+        they did not receive is an anomaly."""
         case = _Partition(self, tp, begin_offset, log_start_offset)
         in_order = sorted(replicas, key=lambda each: (not each.is_in_sync, each.broker))
         for replica in in_order:
@@ -126,6 +127,7 @@ class Judge:
             case.polls(seen, is_drained=is_drained)
         case.close()
         self.flags |= case.flags
+        return case.held or ()
 
 
 def jumps(verdict: Verdict, workload: Workload, tp: TopicPartition, seen: Seen) -> None:

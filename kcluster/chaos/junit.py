@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from kcluster.chaos.findings import OF_SHARE_GROUPS
 from kcluster.chaos.markup import text
 from kcluster.chaos.report import Report
 from kcluster.chaos.wording import conclusion, details, heading
@@ -26,6 +27,9 @@ CASES: Final = {
     ),
 }  # fmt: skip
 """The name of each test case, and the anomalies that it is about."""
+
+SHARE: Final = "each record is accepted once, or archived at the delivery limit"
+"""A further case of a load with a share group."""
 
 GROUPS: Final = "consumer groups keep their promises"
 """The case for all other anomalies."""
@@ -53,9 +57,10 @@ def document(report: Report) -> str:
 
 
 def _cases(report: Report) -> Iterator[str]:
-    known = {name for names in CASES.values() for name in names}
+    cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
+    known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
-    for title, names in {**CASES, GROUPS: others}.items():
+    for title, names in {**cases, GROUPS: others}.items():
         lines = []
         for name in names:
             anomaly = report.anomalies.get(name)

@@ -17,10 +17,10 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kcluster.chaos import findings, transaction_judge
 from kcluster.chaos.client_thread import ClientThread
@@ -39,6 +39,7 @@ from kcluster.chaos.report import (
     LoadSettings,
     ReplicaReport,
     Report,
+    ShareCounts,
     make_report,
 )
 from kcluster.chaos.seen import Seen
@@ -52,10 +53,14 @@ from kcluster.check.groups import GroupHistory
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError, UsageError
-from kcluster.model import TopicPartition, counted
+from kcluster.model import SHARE_STATE_TOPIC, TopicPartition, counted
 from kcluster.processes.journal import read_events
 from kcluster.processes.workdir import locate
 from kcluster.wire.events import ClusterEvent
+
+if TYPE_CHECKING:
+    from kcluster.chaos.share_group import ShareGroup
+    from kcluster.chaos.share_reader import ShareReader
 
 SENDS_MAX: Final = 5_000_000
 """Maximum number of records of one load. Their outcomes take less than 100 MB of memory."""
@@ -86,6 +91,8 @@ class LoadPlan:
     """Write in transactions, of which some are aborted, and read with read_committed."""
     settle_s: float = 60.0
     """Time limit of each wait at the end: for acknowledgements, for full ISRs, for the readers."""
+    has_share_group: bool = False
+    """The readers are the members of a new share group; `group` is not used."""
 
 
 @dataclass(slots=True)
@@ -110,7 +117,8 @@ class Load:
         self._stops_writing = threading.Event()
         self._stops_reading = threading.Event()
         self._writers: list[Writer | TransactionWriter] = []
-        self._readers: list[Reader] = []
+        self._readers: list[Reader | ShareReader] = []
+        self._share: ShareGroup | None = None
         self._groups = GroupHistory()
         self._started = 0.0
         self._seconds = 0.0
@@ -140,23 +148,24 @@ class Load:
         self._seen = [Seen(begin, offsets_max) for begin in begins]
         self._seen_again = [Seen(begin, offsets_max) for begin in begins]
         """What a new consumer receives after the load; only with transactions."""
+        if plan.has_share_group:
+            from kcluster.chaos.share_group import ShareGroup  # noqa: PLC0415 - only for --share
+
+            name = f"load-{self._run}"
+            self._share = ShareGroup(name, self._reach, plan.topic, begins, offsets_max)
+            self._share.prepare(self._isolation_level)
+
+    def _reader(self, number: int) -> Reader | ShareReader:
+        common = number, self._reach, self.workload, self._seen, self.meter, self._stops_reading
+        if self._share is None:
+            return Reader(*common, self.plan.group, self._groups, self._isolation_level)
+        from kcluster.chaos.share_reader import ShareReader  # noqa: PLC0415 - only for --share
+
+        return ShareReader(*common, self._share.name, self._share.deliveries)
 
     def start(self) -> None:
         plan = self.plan
-        self._readers = [
-            Reader(
-                number,
-                self._reach,
-                self.workload,
-                self._seen,
-                self.meter,
-                self._stops_reading,
-                plan.group,
-                self._groups,
-                self._isolation_level,
-            )
-            for number in range(plan.readers)
-        ]
+        self._readers = [self._reader(number) for number in range(plan.readers)]
         for reader in self._readers:
             reader.start()
         for reader in self._readers[: self.workload.partitions]:
@@ -353,12 +362,17 @@ class Load:
         return False
 
     def _finish_reading(self, settle_s: float) -> None:
-        if self._readers:
+        if self._share is not None:
+            ends = [end.high_watermark for end in self._ends]
+            self._is_drained = self._share.await_ends(ends, settle_s)
+        elif self._readers:
             self._is_drained = self._await_ends(self._seen, settle_s)
         self._stops_reading.set()
         for reader in self._readers:
             reader.join(READY_S)
             self._note_breaks(reader)
+        if self._share is not None and (problem := self._share.delete()):
+            self.notes.append(problem)
         if not self._is_drained:
             self.meter.reader_waits.end(self.meter.at_ms(time.monotonic_ns()))
         if any(seen.is_cut for seen in self._seen):
@@ -374,6 +388,7 @@ class Load:
         plan = self.plan
         judge = Judge(self.workload, self.streams, plan.acks)
         scanned: list[ReplicaReport] = []
+        logs: list[Sequence[int]] = []
         directories = self._directories()
         with contextlib.ExitStack() as stack:
             asker = None
@@ -392,14 +407,18 @@ class Load:
                 ]
                 for replica in replicas:
                     replica.batches = self._batches(asker, directories, tp, end, replica)
-                judge.partition(
+                tokens = judge.partition(
                     tp,
                     self._begins[partition],
                     max(end.log_start_offset, 0),
                     replicas,
                     self._seen[partition] if self._readers and not plan.has_transactions else None,
-                    is_drained=self._is_drained,
+                    is_drained=self._is_drained and self._share is None,
                 )
+                if self._share is not None:
+                    logs.append(
+                        self._seen_again[partition].tokens if plan.has_transactions else tokens
+                    )
                 scanned += [
                     ReplicaReport(
                         partition,
@@ -414,6 +433,7 @@ class Load:
                 ]
         if plan.has_transactions:
             self._judge_transactions(judge)
+        share = self._judge_share_group(judge, logs)
         for name, example in groups.find(self._groups, {}):
             judge.verdict.anomalies.add(name, example)
         repeated = sum(seen.repeated for seen in self._seen)
@@ -460,6 +480,10 @@ class Load:
                 marks_of(events, found, plan.topic, begun_ms, until_ms),
             ),
             without_promise=findings.without_promise(events, plan.topic, begun_ms),
+            share=share,
+            has_lost_share_state=bool(
+                findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)
+            ),
         )
         if self._publication is not None:
             self._publication.conclude(report)
@@ -476,12 +500,25 @@ class Load:
             self.workload,
             self._histories,
             [
-                Reading("the readers", self._seen, self._is_drained),
+                Reading("the readers", self._seen, self._is_drained and self._share is None),
                 Reading("a new consumer", self._seen_again, self._is_read_again),
             ],
             [end.log_start_offset for end in self._ends],
             judge.flags,
         )
+
+    def _judge_share_group(self, judge: Judge, tokens: list[Sequence[int]]) -> ShareCounts | None:
+        """`tokens` has the records that the group had to deliver, by partition."""
+        share = self._share
+        if share is None:
+            return None
+        from kcluster.chaos.share_judge import Log, check  # noqa: PLC0415 - only for --share
+
+        logs = [
+            Log(own, end.log_start_offset, start)
+            for own, end, start in zip(tokens, self._ends, share.start_offsets, strict=True)
+        ]
+        return check(judge.verdict, self.plan.topic, share.deliveries, logs, share.delivery_limit)
 
     @property
     def _histories(self) -> list[History]:
@@ -509,7 +546,7 @@ class Load:
             plan.is_idempotent and plan.acks == -1,
             plan.producers,
             plan.readers,
-            plan.group,
+            plan.group if self._share is None else self._share.name,
             plan.rate,
             self.workload.size,
             self.workload.partitions,

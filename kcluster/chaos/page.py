@@ -15,7 +15,7 @@ from kcluster.chaos.findings import Finding
 from kcluster.chaos.marks import REACTIONS
 from kcluster.chaos.markup import text
 from kcluster.chaos.report import Course, Report
-from kcluster.chaos.wording import conclusion, heading, in_order
+from kcluster.chaos.wording import conclusion, heading, in_order, share_outcomes
 from kcluster.model import counted
 from kcluster.observe.process_history import duration
 
@@ -117,6 +117,8 @@ def _summary(report: Report, title: str) -> Iterator[str]:
         ("replicas that differ", report.diverged),
     ):
         yield _figure(name, f"{count:,}", is_bad=count > 0)
+    for name, count, note in share_outcomes(report.share) if report.share is not None else ():
+        yield _figure(name, f"{count:,}", note)
     if report.p50_ms is not None and report.p99_ms is not None:
         yield _figure(
             f"time to {'acknowledge' if report.transactions is None else 'commit'}",

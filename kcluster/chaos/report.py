@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from kcluster.chaos.faults import Fault
-from kcluster.chaos.findings import MAY_FOLLOW, Finding
+from kcluster.chaos.findings import MAY_FOLLOW, OF_SHARE_GROUPS, Finding
 from kcluster.chaos.judge import is_promised
 from kcluster.chaos.ledger import Meter
 from kcluster.chaos.marks import Mark
@@ -98,6 +98,30 @@ class TransactionCounts(msgspec.Struct, frozen=True):
     """Transactions that a failed client has left behind: each may be committed or not."""
 
 
+class ShareCounts(msgspec.Struct, frozen=True):
+    """The records of the load by what became of them in its share group."""
+
+    delivery_limit: int
+    accepted: int = 0
+    """A broker has confirmed the acceptance."""
+    archived: int = 0
+    """A member has seen the last permitted delivery."""
+    probably_accepted: int = 0
+    """The result of the acceptance is unknown, and the group's start offset has passed them."""
+    probably_archived: int = 0
+    """Members release these records every time, and have not seen the last permitted delivery. It
+    may have been in a response that was lost."""
+    unexplained: int = 0
+    """The start offset has passed them, though no member has accepted them or seen their last
+    permitted delivery. Enough responses were lost that this may be correct."""
+    unfinished: int = 0
+    """The start offset has not passed them."""
+
+    @property
+    def is_complete(self) -> bool:
+        return not (self.unexplained or self.unfinished)
+
+
 class Course(msgspec.Struct, frozen=True):
     """What happened during the load. Times are in ms since `begun_ms`."""
 
@@ -165,6 +189,8 @@ class Report(msgspec.Struct, frozen=True):
     """The command that repeats the run."""
     program_exit_code: int | None = None
     """That of the program of `kcluster chaos run`; null without one, or if it had to be stopped."""
+    share: ShareCounts | None = None
+    """Null unless the readers were members of a share group."""
 
     @property
     def exit_code(self) -> int:
@@ -184,9 +210,12 @@ def make_report(
     findings: Sequence[Finding] = (),
     course: Course | None = None,
     without_promise: Collection[int] = (),
+    share: ShareCounts | None = None,
+    has_lost_share_state: bool = False,
 ) -> Report:
     """`is_settled`: at the end, every partition had a leader and a full ISR, and the readers had
-    reached the end. `without_promise` has the partitions that had an unclean election."""
+    reached the end. `without_promise` has the partitions that had an unclean election.
+    `has_lost_share_state`: the state topic of share groups had one."""
     is_acknowledging = load.acks != 0
     has_waits = is_acknowledging and transactions is None
     found = verdict.anomalies
@@ -194,7 +223,8 @@ def make_report(
         name: AnomalyReport(
             count,
             is_promised(name, load.acks, is_idempotent=load.is_idempotent)
-            and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise}),
+            and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise})
+            and not (name in OF_SHARE_GROUPS and has_lost_share_state),
             found.examples[name],
             JEPSEN.get(name, ""),
         )
@@ -210,7 +240,7 @@ def make_report(
         word = "violated"
     elif verdict.lost and is_acknowledging:
         word = "lost"
-    elif not is_settled or not is_led:
+    elif not is_settled or not is_led or (share is not None and not share.is_complete):
         word = "incomplete"
     count = meter.acknowledged
     return Report(
@@ -243,6 +273,7 @@ def make_report(
         meter.reader_waits.waits.outage() if has_waits and load.readers else None,
         course,
         found.counts.get("diverged-logs", 0),
+        share=share,
     )
 
 

@@ -76,6 +76,11 @@ class Seen:
             self.next_offset = max(self.next_offset, offset + 1)
             self._write(offset - self.begin_offset, token)
 
+    def give_unordered(self, offset: int, token: int) -> None:
+        """Note that a member of a share group received this record. They come in any order."""
+        with self._lock:
+            self._write(offset - self.begin_offset, token)
+
     def _write(self, index: int, token: int) -> None:
         tokens = self.tokens
         if index < 0:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.chaos.findings import WORDS
-from kcluster.chaos.report import AnomalyReport, Report
+from kcluster.chaos.findings import OF_SHARE_GROUPS, WORDS
+from kcluster.chaos.report import AnomalyReport, Report, ShareCounts
 from kcluster.chaos.waits import SERVICE_MS, Outage
 from kcluster.model import counted
 from kcluster.observe.process_history import duration
@@ -21,6 +21,12 @@ def conclusion(report: Report) -> str:
             return "no record was acknowledged, so none can be missing"
         case "ok" if report.anomalies:
             return "no acknowledged record is missing"
+        case "ok" if (share := report.share) is not None:
+            text = "every acknowledged record was accepted, or archived at the delivery limit"
+            unproven = share.probably_accepted + share.probably_archived
+            return f"{text}; for {unproven:,} that cannot be proven" if unproven else text
+        case "incomplete" if report.share is not None and not report.share.is_complete:
+            return "not every record is known to be accepted, or archived at the delivery limit"
         case "ok" if report.transactions is not None:
             return "every committed record can be read, and no aborted one"
         case "ok":
@@ -33,6 +39,20 @@ def conclusion(report: Report) -> str:
         "some replicas were not in sync or could not be read; the others lack no acknowledged"
         " record"
     )
+
+
+def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
+    """What became of the records in a share group: a name, a number, and an explanation."""
+    yield "accepted", share.accepted, "a broker has confirmed it"
+    yield "archived", share.archived, f"after {share.delivery_limit} deliveries"
+    for each in (
+        ("probably accepted", share.probably_accepted, "no confirmation has arrived"),
+        ("probably archived", share.probably_archived, "no member has seen the last delivery"),
+        ("unexplained", share.unexplained, "skipped, unless lost responses had their deliveries"),
+        ("unfinished", share.unfinished, "neither accepted nor archived at the end"),
+    ):
+        if each[1]:
+            yield each
 
 
 def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:
@@ -56,7 +76,7 @@ def heading(name: str, anomaly: AnomalyReport, report: Report) -> str:
 
 
 def _when(name: str, report: Report) -> str:
-    if report.load.acks != -1:
+    if report.load.acks != -1 and name not in OF_SHARE_GROUPS:
         return f"with acks={report.load.acks}"
     if name in ("duplicate", "reordering"):
         return "with a producer that is not idempotent"

@@ -62,9 +62,12 @@ def load(
     size: int = option("--size BYTES", "Size of each value: 100, 1k.", 100, min=1, max=900_000),
     producers: int = option("--producers N", "Number of producers.", 1, min=1, max=100),
     readers: int | None = option(
-        "--readers N", "Number of consumers: 1, or 2 with --group.", min=0, max=100
+        "--readers N", "Number of consumers: 1, or 2 with --group or --share.", min=0, max=100
     ),
     group: str | None = option("-g, --group GROUP", "Consumer group that the readers join."),
+    share: bool = flag(
+        "--share", "Read as a queue, in a new share group: accept most records, and release some."
+    ),
     partitions: int = option(
         "-p, --partitions N", "Partitions of a new topic.", 6, min=1, max=1000
     ),
@@ -85,13 +88,16 @@ def load(
     You can kill brokers while it runs. At the end it reads every replica. The exit code is 11 if an
     acknowledged record is missing, also where --acks 1 allows that, or if records are duplicated or
     out of order although Kafka's guarantees exclude that. With --transactions, it is also 11 if a
-    transaction is committed only in part, or if a record of an aborted one can be read.
+    transaction is committed only in part, or if a record of an aborted one can be read. With
+    --share, it is also 11 if a record is delivered after its confirmed acceptance or too often, or
+    is archived too early.
 
     `kcluster chaos report` shows the result again, also as a page with a time line.
 
     \b
     kcluster load --duration 30s --rate 5000 -g readers
     kcluster load --transactions --producers 3
+    kcluster load --share --readers 4 --partitions 2
     """
     from kcluster.chaos.load import Load, LoadPlan
     from kcluster.chaos.reach import Reach
@@ -109,11 +115,12 @@ def load(
         duration_s=duration_ms / 1000 if duration_ms else None,
         size=size,
         producers=producers,
-        readers=(1 if group is None else 2) if readers is None else readers,
+        readers=(2 if share or group is not None else 1) if readers is None else readers,
         group=group,
         is_idempotent=idempotent,
         has_transactions=transactions,
         settle_s=milliseconds(settle) / 1000,
+        has_share_group=share,
     )
     if transactions and (acks is not Acks.ALL or not idempotent):
         raise UsageError(
@@ -122,8 +129,16 @@ def load(
             "kcluster load --transactions",
             2,
         )
-    if group is not None and not plan.readers:
-        raise UsageError("--group needs readers", "--readers is 0", "--readers 2", 2)
+    if share and group is not None:
+        raise UsageError(
+            "--share and --group exclude each other",
+            "the load makes a share group of its own, because it has to know all members",
+            "kcluster load --share",
+            2,
+        )
+    if (share or group is not None) and not plan.readers:
+        name = "--share" if share else "--group"
+        raise UsageError(f"{name} needs readers", "--readers is 0", "--readers 2", 2)
     reach = Reach(cluster, bootstrap, login.target(cluster, bootstrap))
     made = Load(plan, reach, command_of(context))
     with waiting.shown():

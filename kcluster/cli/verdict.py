@@ -127,6 +127,10 @@ def print_report(report: Report) -> None:
         output.data(
             f"read {counted(report.polled, 'record')}, {report.repeated:,} of them repeatedly"
         )
+    if report.share is not None:
+        output.data(f"share group {load.group}:")
+        for name, count, note in wording.share_outcomes(report.share):
+            output.data(f"    {name} {count:,}: {note}")
     for error, count in sorted(report.errors.items()):
         output.data(f"failed with {error}: {count:,}")
     output.data(

@@ -136,6 +136,22 @@ def test_by_address_replicas_are_read_from_their_own_brokers(
     assert report["notes"] == []
 
 
+@pytest.mark.parametrize("more", [(), pytest.param(("--transactions",), marks=pytest.mark.long)])
+def test_a_share_group_accepts_each_record_or_archives_it(
+    cluster: LiveCluster, topic: str, more: tuple[str, ...]
+) -> None:
+    code, text = kcluster(
+        "load", "-c", cluster.name, "-t", topic, "--share", "--duration", "500ms", "-p", "1", *more,
+        "-o", "json",
+    )  # fmt: skip
+    report = json.loads(text)
+    share = report["share"]
+    assert (code, report["anomalies"], report["notes"]) == (0, {}, [])
+    assert share["accepted"] + share["archived"] == report["acknowledged"]
+    assert share["archived"] > 0 or more  # that record may be in an aborted transaction
+    assert report["load"]["group"] not in kcluster("group", "ls", "-c", cluster.name)[1]
+
+
 def test_with_acks_0_nothing_is_acknowledged(cluster: LiveCluster, topic: str) -> None:
     code, text = kcluster(
         "load", "-c", cluster.name, "-t", topic, "--duration", "1s", "--acks", "0", "-o", "json"

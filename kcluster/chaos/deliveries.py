@@ -1,0 +1,103 @@
+"""What the members of a share group have seen, in 11 bytes for each offset.
+
+Fetches and confirmations get rising numbers, their *moments*. A fetch gets its number before it is
+sent, and a confirmation after it has arrived. So a fetch with a higher number was certainly sent
+after the confirmation. All members share one `Deliveries`, which has a lock.
+"""
+
+from __future__ import annotations
+
+import threading
+from array import array
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+BYTE_MAX: Final = 255
+
+
+class PartitionDeliveries:
+    """The arrays have one entry for each offset from `begin_offset` on, as far as one is needed."""
+
+    def __init__(self, begin_offset: int, offsets_max: int) -> None:
+        self.begin_offset = begin_offset
+        self.offsets_max = offsets_max
+        self.counts = bytearray()
+        """The highest delivery count that a member has seen."""
+        self.acceptances = bytearray()
+        """How many acceptances were sent and not refused."""
+        self.confirmed = array("Q")
+        """The moment at which an acceptance was first confirmed; 0 if none was."""
+        self.came_again = bytearray()
+        """1 if a fetch has returned the record, and was sent after that moment or with the
+        acceptance."""
+        self.unanswered = 0
+        """The number of fetches without a response. Each may have used up one delivery of any
+        record."""
+
+    def indexes(self, first_offset: int, last_offset: int) -> range:
+        """The entries of these offsets, which are added if they do not exist."""
+        end = min(last_offset + 1 - self.begin_offset, self.offsets_max)
+        if (missing := end - len(self.counts)) > 0:
+            for each in (self.counts, self.acceptances, self.confirmed, self.came_again):
+                each.extend(bytes(missing))
+        return range(max(first_offset - self.begin_offset, 0), end)
+
+
+class Deliveries:
+    def __init__(self, begin_offsets: Sequence[int], offsets_max: int) -> None:
+        """Only the first `offsets_max` offsets of each partition are kept."""
+        self.partitions = [PartitionDeliveries(begin, offsets_max) for begin in begin_offsets]
+        self._moment = 0
+        self._lock = threading.Lock()
+
+    def fetching(self, partitions: Iterable[int]) -> int:
+        """A member is about to send a fetch for these partitions. Returns its moment."""
+        with self._lock:
+            for partition in partitions:
+                self.partitions[partition].unanswered += 1
+            self._moment += 1
+            return self._moment
+
+    def answered(self, partitions: Iterable[int]) -> None:
+        """The response to a fetch for these partitions has arrived."""
+        with self._lock:
+            for partition in partitions:
+                self.partitions[partition].unanswered -= 1
+
+    def delivered(
+        self, partition: int, offsets: range, count: int, fetch: int, accepted: Sequence[range] = ()
+    ) -> None:
+        """The fetch of the moment `fetch` has acquired these offsets with this delivery count. The
+        same request has `accepted` offsets before that, which its response confirms."""
+        own, count = self.partitions[partition], min(count, BYTE_MAX)
+        with self._lock:
+            for index in own.indexes(offsets.start, offsets.stop - 1):
+                own.counts[index] = max(own.counts[index], count)
+                if 0 < own.confirmed[index] < fetch:
+                    own.came_again[index] = 1
+            for each in accepted:
+                first, end = max(each.start, offsets.start), min(each.stop, offsets.stop)
+                for index in own.indexes(first, end - 1):
+                    own.came_again[index] = 1
+
+    def accepting(self, partition: int, offset: int) -> None:
+        """A member is about to accept this record."""
+        own = self.partitions[partition]
+        with self._lock:
+            for index in own.indexes(offset, offset):
+                own.acceptances[index] = min(own.acceptances[index] + 1, BYTE_MAX)
+
+    def refused(self, partition: int, first: int, last: int) -> None:
+        """An acceptance of these offsets has certainly had no effect."""
+        own = self.partitions[partition]
+        with self._lock:
+            for index in own.indexes(first, last):
+                own.acceptances[index] = max(own.acceptances[index] - 1, 0)
+
+    def confirmed(self, partition: int, first: int, last: int) -> None:
+        """A broker has confirmed an acceptance of these offsets."""
+        own = self.partitions[partition]
+        with self._lock:
+            self._moment += 1
+            for index in own.indexes(first, last):
+                own.confirmed[index] = own.confirmed[index] or self._moment
