@@ -8,8 +8,9 @@ figures      puts the figures of this cluster into the texts
 course       the state machine: which lesson is open, and which step was noticed; begin here
 progress     stores which lessons a user has finished
 commands     runs the commands of a lesson in the background
+hold         a worker for lessons, which holds a record of a share group
 session      all of that on a running cluster, for plain text and tests
 
 `docs/lessons.md` describes the format for people who write lessons. Only `progress`, `files`,
-`commands` and `session` touch files or processes.
+`commands`, `hold` and `session` touch files or processes.
 """

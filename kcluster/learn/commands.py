@@ -5,6 +5,7 @@
     consume learn-first &                 the next command starts at once
     kill -9 consume learn-first           ends the newest running command that begins like this;
                                           -INT does the same as Ctrl-C
+    hold learn-queue                      the worker of `hold.py`
 
 They look like lines for a shell, but no shell runs them.
 """
@@ -17,6 +18,7 @@ import re
 import shlex
 import signal
 import subprocess
+import sys
 import threading
 import time
 from collections import deque
@@ -39,12 +41,15 @@ LINE_MAX: Final = 1_000
 SIGNALS: Final = {"9": signal.SIGKILL, "INT": signal.SIGINT}
 KILL: Final = re.compile(r"kill -(9|INT) (.+)")
 
+HOLD: Final = "hold"
+
 END_S: Final = 3.0
 """How long interrupted commands have to end. Members of a group leave it in this time."""
 
 
 class Commands:
     def __init__(self, cluster: str) -> None:
+        self._cluster = cluster
         self._environment = {**interpreter.environment(), "KCLUSTER_CLUSTER": cluster}
         self._news: deque[Printed | Ended] = deque()
         self._lock = threading.Lock()
@@ -109,9 +114,18 @@ class Commands:
         found = KILL.fullmatch(command)
         if found is None:
             numbers, bar, rest = command.rpartition(" | ")
+            if begins(rest, HOLD):
+                return shlex.join([sys.executable, "-m", *self._module(rest)])
             return f"{numbers}{bar}{typed(f'kcluster {rest}')}"
         process = self._newest(found[2])
         return f"kill -{found[1]} {process.pid if process is not None else 'PID'}"
+
+    def _module(self, command: str) -> list[str]:
+        """The module that carries out this command, and its arguments."""
+        words = shlex.split(command)
+        if words[0] == HOLD:
+            return ["kcluster.learn.hold", *words[1:], self._cluster]
+        return ["kcluster.cli.main", *words]
 
     def _newest(self, words: str) -> subprocess.Popen[str] | None:
         """The command that was started last of those that begin with these words."""
@@ -174,7 +188,7 @@ class Commands:
                 if self._is_closed:
                     return -1
                 process = subprocess.Popen(
-                    interpreter.command("kcluster.cli.main", *shlex.split(rest)),
+                    interpreter.command(*self._module(rest)),
                     env=self._environment, stdin=lines, stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE, text=True, errors="replace",
                     # Ctrl-C in the terminal must not reach it.

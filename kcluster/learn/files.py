@@ -18,7 +18,7 @@ import msgspec
 from kcluster import command_hints
 from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.learn import figures
-from kcluster.learn.commands import KILL
+from kcluster.learn.commands import HOLD, KILL
 from kcluster.learn.conditions import KINDS, CommandRuns, Condition, GroupIs, TopicIs, parse
 from kcluster.learn.lesson import End, Guess, Lesson, Read, Step
 
@@ -144,7 +144,7 @@ def _mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
 def _command_mistakes(command: str) -> Iterator[str]:
     """What is wrong with a command: see `kcluster/learn/commands.py`."""
     name = _BEFORE.sub("", command, count=1).partition(" ")[0]
-    if name not in command_hints.COMMANDS:
+    if name not in (*command_hints.COMMANDS, HOLD):
         yield (
             f"{command!r} is not a command of kcluster; commands are like 'produce learn-first',"
             " 'seq 100 | produce learn-first', or 'kill -9 consume learn-first'"

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.learn.commands import KILL
+from kcluster.learn.commands import HOLD, KILL
 from kcluster.learn.conditions import KINDS
 from kcluster.learn.figures import OF_COMMAND, OF_GROUP, OF_PARTITION
 from kcluster.learn.files import SHIPPED, read, read_all, shipped
@@ -135,7 +135,7 @@ def test_the_commands_of_a_lesson_are_valid(read: Read) -> None:
         *read.lesson.prepare,
         *(each for s in read.lesson.steps for each in s.commands),
     ):
-        if KILL.fullmatch(command):
+        if KILL.fullmatch(command) or command.startswith(f"{HOLD} "):
             continue
         plain = re.sub(r"\{[^{}]*\}", "1", command.rpartition(" | ")[2].removesuffix(" &"))
         parse(shlex.split(plain))

@@ -36,6 +36,11 @@ CLAIMS = {
     "14-idempotence": {1: "3 times", 2: "log: 1"},
     "15-transactions": {2: "got [1-9][0-9]* records, the second one 0", 4: "got 2 records"},
     "16-lag": {1: "lag is 0", 2: "3,000", 3: "fallen to 2,000"},
+    "17-queue": {
+        2: "accepted 3 jobs.* lag is 1",
+        3: "in delivery 2",
+        6: "4 is archived.* lag is 0",
+    },
 }
 """By lesson and step: what its text has to say. These figures are the same on every cluster."""
 
