@@ -136,7 +136,10 @@ def test_an_unused_plugin_imports_nothing(run: Run, pytester: pytest.Pytester) -
     run("unused").assert_outcomes(passed=2)
 
 
-@pytest.mark.parametrize(("example", "tests"), [("billing", 2), ("exactly_once", 1)])
+@pytest.mark.parametrize(
+    ("example", "tests"),
+    [("billing", 2), ("exactly_once", 1), pytest.param("workers", 1, marks=pytest.mark.long)],
+)
 def test_the_examples_pass(run: Run, pytester: pytest.Pytester, example: str, tests: int) -> None:
     shutil.copytree(EXAMPLES / example, pytester.path, dirs_exist_ok=True)
     run(None).assert_outcomes(passed=tests)
