@@ -145,6 +145,7 @@ def _plan(scenario: Scenario, acks: Acks) -> LoadPlan:
         readers=load.readers,
         group=load.group,
         has_transactions=load.transactions and acks is Acks.ALL,  # they need it
+        has_share_group=load.share,
     )
 
 

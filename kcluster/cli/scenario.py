@@ -62,6 +62,7 @@ class LoadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, renam
     readers: int = 1
     group: str | None = None
     transactions: bool = False
+    share: bool = False
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -146,6 +147,8 @@ def _check(scenario: Scenario) -> None:
     if not 0 < len(scenario.steps) <= STEPS_MAX:
         raise ValueError(f"it needs between 1 and {STEPS_MAX:,} steps")
     milliseconds(scenario.duration)
+    if scenario.load.share and (scenario.load.group is not None or scenario.load.readers < 1):
+        raise ValueError("a load with share needs readers, and makes a group of its own")
     for number, step in enumerate(scenario.steps, 1):
         times = [name for name in _TIMES if getattr(step, name)]
         if len(times) != 1 and times != ["at", "every"]:
