@@ -23,7 +23,7 @@ from kcluster.client import Admin
 from tests.java import tools
 from tests.measure.client_rate import TIMEOUT_S, has_leaders
 
-RECORDS = {100: 100_000, 1024: 40_000}
+RECORDS = {100: 300_000, 1024: 100_000}
 """The number of records in a round, by their size in bytes."""
 WRITING = {"batch.size": 65_536, "linger.ms": 50, "queue.buffering.max.messages": 0}
 
