@@ -423,7 +423,8 @@ class BrokerCore:
     # --- share groups ---------------------------------------------------------------------
 
     def _share_commands(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
-        self.parts.shares.states.received(message, received, turn)
+        if received.payload and received.source in self.known.image.brokers:
+            self.parts.shares.states.received(message, received, turn)
 
     def _describe_shares(
         self, message: monitoring.DescribeShares, received: Received, turn: Turn

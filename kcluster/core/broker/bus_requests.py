@@ -104,11 +104,13 @@ class BusRequests:
     def answered(
         self, message: bus.KafkaResponse | bus.ShareResponse, received: Received, turn: Turn
     ) -> None:
+        if not received.payload:
+            return
         payload = memoryview(received.payload[0])
         if isinstance(message, bus.ShareResponse):
             correlation = message.correlation
         else:
-            [correlation] = SIZE.unpack_from(payload)
+            correlation = int.from_bytes(payload[: SIZE.size], "big")
         waiting = self._unanswered.get(correlation)
         if waiting is not None and waiting.broker_id == received.source:
             self.ended(turn, waiting, payload)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
+from kcluster.wire import bus
 from tests.core.broker.groups_stage import OFFSETS_ID
 from tests.core.broker.shares.stage import (
     ACCEPT,
@@ -124,6 +125,14 @@ def test_all_states_are_deleted_with_the_topic_of_the_groups() -> None:
     queue.join()
     queue.stage.dictate(r.TopicDeleted(OFFSETS_ID))
     assert not queue.states()
+
+
+def test_messages_of_a_process_that_is_no_broker_are_ignored() -> None:
+    broker = Queue().stage[1]
+    for message in (bus.ShareRequest(1), bus.ShareResponse(1), bus.KafkaResponse()):
+        broker.hears(77, message)
+        broker.hears(77, message, b"\xc1")
+    assert not broker.stage.wires
 
 
 def test_a_group_that_does_not_exist_gets_no_records_and_no_state() -> None:
