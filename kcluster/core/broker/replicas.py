@@ -110,8 +110,9 @@ class Replicas:
     ) -> None:
         def new_log() -> PartitionLog:
             log = self._log(tp, directory)
-            if restart is Restart.CRASH:
-                # The crash may have come before the sync of this file.
+            if restart is not Restart.CLEAN:
+                # A crash may have come before the sync of this file. That also holds for a start
+                # after a power failure, which is repeated if its process crashes early.
                 log.syncs.unsynced_path = f"{directory}/{FILE_NAME}"
             return log
 

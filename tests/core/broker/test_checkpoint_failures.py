@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import errno
 
+import pytest
+
 from kcluster.core.log import checkpoints as files
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Replace
@@ -100,7 +102,8 @@ def test_a_truncation_below_the_high_watermark_lowers_the_checkpoint() -> None:
     assert files.parse_offsets(stage[1].disk.read(files.HIGH_WATERMARKS, 0, 1000)) == {TP: 1}
 
 
-def test_the_topic_id_of_a_damaged_log_is_synced_after_a_crash() -> None:
+@pytest.mark.parametrize("restart", ["crash", "lossy"])
+def test_the_topic_id_of_a_damaged_log_is_synced_after_a_crash(restart: str) -> None:
     stage = Stage(1)
     stage[1].holds_syncs = True
     stage.create([1])
@@ -108,5 +111,5 @@ def test_the_topic_id_of_a_damaged_log_is_synced_after_a_crash() -> None:
     path = "orders-0/partition.metadata"
     assert path not in stage[1].disk.durable
     stage[1].disk.perform(Replace("orders-0/partition.damage", b"a failed sync", durable=True))
-    stage.restart(1)
+    stage.restart(1, restart)
     assert stage[1].disk.durable[path].stable == stage[1].disk.size(path)
