@@ -118,7 +118,9 @@ class DelayedShareFetch(Waiter):
         shares, session = self._shares, self._session
         ready: dict[Part, tuple[SharePartition, list[Free]]] = {}
         is_confirming = False
-        if session.fetch is not self or not shares.known.may_serve:
+        # The connection of a fetch may end before the one that has opened its session.
+        is_connected = self._call in self._call.connection.calls
+        if session.fetch is not self or not is_connected or not shares.known.may_serve:
             return ready, is_confirming
         missing = self._wanted.records
         for part, known in session.partitions.items():

@@ -232,6 +232,16 @@ def test_the_end_of_an_old_connection_leaves_the_new_session_open() -> None:
     assert new.acknowledge((0, 0, ACCEPT)) == NONE
 
 
+def test_a_fetch_whose_connection_has_ended_acquires_nothing() -> None:
+    queue = Queue()
+    worker = queue.worker("a")
+    worker.fetch()
+    worker.connection = next(queue.numbers)
+    worker.begin_fetch(max_wait_ms=5000)
+    worker.hang_up()
+    assert queue.fill(1).worker("b").fetch() == [(0, 0, 1)]
+
+
 def test_a_member_may_acknowledge_records_of_a_partition_that_it_has_forgotten() -> None:
     queue = Queue().fill(1, 1)
     worker = queue.worker()
