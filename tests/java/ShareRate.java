@@ -15,7 +15,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
  * Java's part in tests/measure/share_rate.py. Arguments: topic (which is also the group), members.
  *
  * <p>For each line "ADDRESS RECORDS" of its input, the members of that cluster read so many records,
- * and it prints the seconds until the last one. The members stay in their group between the lines.
+ * and it prints the seconds until the last one, and the number of repeated deliveries. The members
+ * stay in their group between the lines.
  */
 public class ShareRate {
     public static void main(String[] arguments) throws Exception {
@@ -27,10 +28,18 @@ public class ShareRate {
                 input.next(), at -> Stream.generate(() -> member(at, arguments[0])).limit(size).toList());
             var left = new AtomicLong(input.nextLong());
             var ended = new AtomicLong();
+            var repeated = new AtomicLong();
             var work = new ArrayList<Callable<Object>>();
             members.forEach(member -> work.add(() -> {
                 while (left.get() > 0) {
-                    int count = member.poll(Duration.ofMillis(100)).count();
+                    int count = 0;
+                    for (var record : member.poll(Duration.ofMillis(100))) {
+                        if (record.deliveryCount().orElseThrow() == 1) {
+                            count++;
+                        } else {
+                            repeated.incrementAndGet();
+                        }
+                    }
                     if (count > 0 && left.addAndGet(-count) == 0) {
                         ended.set(System.nanoTime());
                     }
@@ -41,7 +50,8 @@ public class ShareRate {
             for (var result : threads.invokeAll(work)) {
                 result.get();
             }
-            System.out.println(left.get() == 0 ? (ended.get() - began) / 1e9 : "records came twice");
+            var seconds = left.get() == 0 ? (ended.get() - began) / 1e9 : "first deliveries came twice";
+            System.out.println(seconds + "," + repeated);
         }
         System.exit(0);
     }

@@ -47,7 +47,10 @@ class Cluster:
         assert self.producer.flush(TIMEOUT_S) == 0
         print(self.bootstrap, RECORDS[size], file=members.stdin, flush=True)
         assert members.stdout is not None
-        return RECORDS[size] / float(members.stdout.readline())
+        seconds, repeated = members.stdout.readline().strip().split(",")
+        if int(repeated):
+            print(f"{self.bootstrap} has delivered {repeated} records again", flush=True)
+        return RECORDS[size] / float(seconds)
 
 
 def spread(values: list[float], digits: int) -> str:
