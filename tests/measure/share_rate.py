@@ -26,6 +26,7 @@ from tests.measure.client_rate import TIMEOUT_S, has_leaders
 RECORDS = {100: 300_000, 1024: 100_000}
 """The number of records in a round, by their size in bytes."""
 WRITING = {"batch.size": 65_536, "linger.ms": 50, "queue.buffering.max.messages": 0}
+WRITING["enable.idempotence"] = True  # a record that is written twice would spoil the count
 
 
 class Cluster:
