@@ -178,7 +178,7 @@ class PartitionLog(LogState):
         not continue the log; then nothing has changed."""
         if self.failure:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.failure)
-        headers = check_pushed(self, buffer)
+        headers = check_pushed(self.tp, buffer, self.log_end_offset, self.last_epoch)
         view = memoryview(buffer)
         position = 0
         for header in headers:

@@ -2,42 +2,38 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from fastcrc import crc32
 
 from kcluster.core.turn import Buffer
 from kcluster.errors import CorruptLogError
+from kcluster.model import TopicPartition
 from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.records import CRC_START, HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC
 
-if TYPE_CHECKING:
-    from kcluster.core.log.log_state import LogState
 
-
-def check_pushed(log: LogState, buffer: Buffer) -> list[Header]:
+def check_pushed(tp: TopicPartition, buffer: Buffer, expected: int, epoch: int) -> list[Header]:
     """Returns the headers of the batches in `buffer`. Raises CorruptLogError unless all of them are
-    complete and undamaged, and continue the log."""
+    complete and undamaged, and continue a log that ends at the offset `expected` and whose last
+    batch has the leader epoch `epoch`."""
     unpack_from, crc_of = HEADER.unpack_from, crc32.iscsi
     view = memoryview(buffer)
-    expected, epoch = log.log_end_offset, log.last_epoch
     headers: list[Header] = []
     position, end = 0, len(buffer)
     while position < end:
         if end - position < HEADER_BYTES:
-            raise CorruptLogError(f"{log.tp}: the last pushed batch is cut short")
+            raise CorruptLogError(f"{tp}: the last pushed batch is cut short")
         header: Header = unpack_from(buffer, position)
         size = header[Field.LENGTH] + LENGTH_OVERHEAD
         if header[Field.MAGIC_BYTE] != MAGIC or size < HEADER_BYTES or position + size > end:
-            raise CorruptLogError(f"{log.tp}: a pushed batch has length {header[Field.LENGTH]}")
+            raise CorruptLogError(f"{tp}: a pushed batch has length {header[Field.LENGTH]}")
         if crc_of(view[position + CRC_START : position + size]) != header[Field.CRC]:
-            raise CorruptLogError(f"{log.tp}: the pushed batch at {expected} has a wrong CRC")
+            raise CorruptLogError(f"{tp}: the pushed batch at {expected} has a wrong CRC")
         if header[Field.BASE_OFFSET] != expected or header[Field.LAST_OFFSET_DELTA] < 0:
             found = header[Field.BASE_OFFSET]
-            raise CorruptLogError(f"{log.tp}: a pushed batch has offset {found}, not {expected}")
+            raise CorruptLogError(f"{tp}: a pushed batch has offset {found}, not {expected}")
         if header[Field.LEADER_EPOCH] < epoch:
             found = header[Field.LEADER_EPOCH]
-            raise CorruptLogError(f"{log.tp}: a pushed batch has epoch {found}, after {epoch}")
+            raise CorruptLogError(f"{tp}: a pushed batch has epoch {found}, after {epoch}")
         epoch = header[Field.LEADER_EPOCH]
         expected += header[Field.LAST_OFFSET_DELTA] + 1
         headers.append(header)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from kcluster.core import traces
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import Producers
+from kcluster.core.log.pushed import check_pushed
 from kcluster.core.log.retention import accept_start
 from kcluster.core.replication.follower_state import FollowerState
 from kcluster.core.replication.leader import LeaderState
@@ -264,10 +265,15 @@ class Replica:
     def begin_before(self, turn: Turn, pushed: Buffer) -> None:
         """Let the log, which is empty, begin at the batch that contains the leader's log start
         offset. That offset may lie within a batch, because DeleteRecords deletes single records
-        (KIP-107), but only whole batches are pushed."""
+        (KIP-107), but only whole batches are pushed.
+
+        Raises CorruptLogError when the batches are damaged; then nothing has changed."""
         log = self.log
         base_offset = int.from_bytes(pushed[:BASE_OFFSET_BYTES], "big")
         if base_offset < log.log_end_offset:
+            # INV-4: the leader takes the log's end for this follower's position. The end may only
+            # fall if the batches that raise it again will be accepted.
+            check_pushed(self.tp, pushed, base_offset, NO_EPOCH)
             log.truncate_fully(turn, base_offset, log.producers.below(base_offset))
             log.set_high_watermark(base_offset)
 

@@ -429,6 +429,27 @@ def test_a_follower_begins_with_the_batch_that_the_log_start_lies_in() -> None:
     assert stage[2].log.log_start_offset == 2
 
 
+def test_a_damaged_push_does_not_move_an_empty_log_below_its_position() -> None:
+    stage = Stage(2)
+    stage.create([1, 2], isr=[1])
+    write(stage, 1, b"a")
+    write(stage, 1, b"b", b"c", b"d")
+    leader, follower = stage[1], stage[2]
+    leader.log.advance_log_start(leader.turn, 2)
+    leader.run()
+    while not stage.waiting(bus.Push):
+        assert stage.wires
+        stage.deliver_one(0)
+    [payload] = [payload for *_, payload in stage.wires if payload]
+    payload[0] = payload[0][:-1] + bytes([payload[0][-1] ^ 1])
+    stage.deliver()
+    [warning] = follower.traced(traces.Warned)
+    assert "wrong CRC" in warning.text
+    assert follower.log.log_end_offset == leader.replica.leader.followers[2].log_end == 2
+    stage.wait(1000)
+    assert follower.records() == [b"b", b"c", b"d"]
+
+
 def test_a_follower_that_lost_its_first_segment_to_a_power_cut_starts_afresh() -> None:
     stage = trio()
     for value in (b"a", b"b"):
