@@ -9,6 +9,10 @@
 In groups of the consumer protocol (KIP-848), the member epoch takes the place of the generation: a
 partition moves from one member to another in a later epoch.
 
+The group coordinator deletes a group that has neither members nor offsets, like Kafka's
+`GroupCoordinatorShard.cleanupGroupMetadata`. The next member starts a new group with the same id,
+whose generations count from 1 again.
+
 A *moment* is a counter that orders all requests and replies of all clients. A commit that was
 neither acknowledged nor refused may have been accepted at any time until a later commit, or one of
 a later generation, was acknowledged: the group coordinator refuses older ones from then on.
@@ -18,6 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import combinations
 
 from kcluster.check import ownership
 from kcluster.check.ownership import GroupPartition, Ownership
@@ -25,6 +30,17 @@ from kcluster.model import TopicPartition
 
 NEVER = -1
 """The committed offset of a partition that has none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """A member to which a reply assigned a partition."""
+
+    member: str
+    asked: int
+    """The moment at which the request was sent."""
+    answered: int
+    """The moment at which the reply arrived."""
 
 
 @dataclass(slots=True)
@@ -57,8 +73,10 @@ class Read:
 class GroupHistory:
     """What the members of all groups sent and received."""
 
-    owners: dict[tuple[str, int, TopicPartition], set[str]] = field(default_factory=dict)
+    owners: dict[tuple[str, int, TopicPartition], list[Owner]] = field(default_factory=dict)
     """The members that a partition was assigned to, by (group, generation, partition)."""
+    deletions: dict[str, list[int]] = field(default_factory=dict)
+    """The moments at which each group was deleted."""
     commits: dict[GroupPartition, list[Committed]] = field(default_factory=dict)
     reads: dict[GroupPartition, list[Read]] = field(default_factory=dict)
     given: dict[GroupPartition, dict[int, int]] = field(default_factory=dict)
@@ -73,10 +91,21 @@ class GroupHistory:
         return self._moment
 
     def assigned(
-        self, group: str, generation: int, member: str, partitions: Sequence[TopicPartition]
+        self,
+        group: str,
+        generation: int,
+        member: str,
+        partitions: Sequence[TopicPartition],
+        asked: int | None = None,
     ) -> None:
+        """`asked` is the moment of the request. It is only needed when groups may be deleted."""
+        answered = self.moment()
+        owner = Owner(member, answered if asked is None else asked, answered)
         for tp in partitions:
-            self.owners.setdefault((group, generation, tp), set()).add(member)
+            self.owners.setdefault((group, generation, tp), []).append(owner)
+
+    def deleted(self, group: str) -> None:
+        self.deletions.setdefault(group, []).append(self.moment())
 
     def committing(
         self, place: GroupPartition, member: str, generation: int, offset: int
@@ -117,8 +146,8 @@ def find(
 ) -> Iterator[tuple[str, str]]:
     """Yield (name, example) for each anomaly. `known` has the offsets of the records of each
     partition."""
-    for (group, generation, tp), members in sorted(history.owners.items()):
-        if len(members) > 1:
+    for (group, generation, tp), owners in sorted(history.owners.items()):
+        if members := _simultaneous(owners, history.deletions.get(group, ())):
             yield "two-owners", f"{group} generation {generation}: {tp} of {sorted(members)}"
     yield from ownership.find(history.ownership)
     for place, reads in sorted(history.reads.items()):
@@ -130,6 +159,17 @@ def find(
     for place, commits in sorted(history.commits.items()):
         yield from _stale(place, commits)
         yield from _skipped(place, commits, history.given.get(place, {}), known)
+
+
+def _simultaneous(owners: Sequence[Owner], deletions: Sequence[int]) -> set[str]:
+    """The members that certainly shared a partition with another one: the group was not deleted
+    between the first of their two requests and the last of the two replies."""
+    members: set[str] = set()
+    for one, other in combinations(owners, 2):
+        first, last = min(one.asked, other.asked), max(one.answered, other.answered)
+        if one.member != other.member and not any(first < at < last for at in deletions):
+            members |= {one.member, other.member}
+    return members
 
 
 def _stale(place: GroupPartition, commits: Sequence[Committed]) -> Iterator[tuple[str, str]]:

@@ -81,10 +81,10 @@ class ConsumerGroupMember(GroupMember):
         self.client.cluster.note(f"{self._id} epoch {generation}: {list(event.partitions)}")
         # A restarted static member keeps its epoch, so it counts as the same member.
         who = self._instance_id or self._id
-        history.assigned(self.plan.group, generation, who, event.partitions)
         topics = self.core.exchange.topics
         for tp in event.partitions:
             asked, answered = self._assigned_between[topics[tp.topic].topic_id, tp.partition]
+            history.assigned(self.plan.group, generation, who, [tp], asked)
             history.ownership.given(self._group_partition(tp), self._id, asked, answered)
 
     def _has_let_go(self, partitions: Sequence[TopicPartition]) -> None:

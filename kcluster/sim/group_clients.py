@@ -23,7 +23,7 @@ from kcluster.client_core.membership import MembershipSettings
 from kcluster.config import Settings
 from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.metadata.records import GroupPlacement
-from kcluster.core.traces import BecameLeader, GroupRebalancing, Warned, WarningKind
+from kcluster.core.traces import BecameLeader, GroupDeleted, GroupRebalancing, Warned, WarningKind
 from kcluster.errors import ErrorCode
 from kcluster.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.sim.application import Application, Hear
@@ -308,7 +308,7 @@ class GroupMember(Application[GroupConsumerCore]):
             partitions = decode_assignment(response.assignment)
             generation, member = request.generation_id, request.member_id
             self.client.cluster.note(f"{self.client.name} generation {generation}: {partitions}")
-            history.assigned(self.plan.group, generation, member, partitions)
+            history.assigned(self.plan.group, generation, member, partitions, asked)
         elif isinstance(response, oc.OffsetCommitResponse):
             record_commits(history, response, commits)
         elif isinstance(response, of.OffsetFetchResponse) and not is_old:
@@ -373,6 +373,16 @@ class GroupLoad:
         self.coordinators = Coordinators(cluster)
         RemovalsAfterPauses(cluster)
         self._cluster = cluster
+        cluster.listeners.append(self._traced)
+
+    def _traced(self, process: Process, trace: Any) -> None:
+        if (
+            isinstance(trace, GroupDeleted)
+            and trace.group in self.groups
+            # A previous coordinator cannot commit its deletion.
+            and not self.coordinators.is_deposed(process.id, trace.group)
+        ):
+            self.members[0].client.history.groups.deleted(trace.group)
 
     def add(self, group: str, member: GroupMember, after_ms: int) -> None:
         if group not in self.groups:

@@ -97,6 +97,34 @@ def test_an_anomaly_is_found_by_its_name(damage, name: str) -> None:  # type: ig
     assert names(history) == {name}
 
 
+def test_a_group_that_was_deleted_uses_its_generations_again() -> None:
+    history = GroupHistory()
+    history.assigned("g", 1, "a", [TP])
+    history.deleted("g")
+    history.assigned("g", 1, "b", [TP])
+    assert names(history) == set()
+    history.assigned("g", 1, "c", [TP])
+    assert list(find(history, KNOWN)) == [("two-owners", "g generation 1: orders-0 of ['b', 'c']")]
+
+
+def test_a_deletion_excuses_no_two_owners_before_it_or_in_another_group() -> None:
+    history = GroupHistory()
+    history.assigned("g", 1, "a", [TP])
+    history.deleted("other")
+    history.assigned("g", 1, "b", [TP])
+    history.deleted("g")
+    assert names(history) == {"two-owners"}
+
+
+def test_a_paused_member_may_receive_its_assignment_after_the_group_was_deleted() -> None:
+    history = GroupHistory()
+    asked = history.moment()
+    history.deleted("g")
+    history.assigned("g", 1, "b", [TP])
+    history.assigned("g", 1, "a", [TP], asked)
+    assert names(history) == set()
+
+
 def test_offset_fetch_may_return_a_commit_without_a_reply_or_not() -> None:
     history = good()
     history.committing(GROUP_PARTITION, "b", 2, 5)

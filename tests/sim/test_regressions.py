@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.check import groups
 from kcluster.check.history import History
+from kcluster.client_core.assignors import RANGE
 from kcluster.model import COORDINATOR, TopicPartition
 from kcluster.sim.admin import create_topic
 from kcluster.sim.clients import Producer, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
+from kcluster.sim.group_clients import GROUP_SETTINGS, GroupLoad, GroupMember, GroupPlan
 
 ORDERS = TopicPartition("orders", 0)
 
@@ -45,3 +48,24 @@ def test_a_broker_deletes_no_records_before_it_knows_the_topics_configs() -> Non
     core: Any = cluster.processes[1].core
     assert core.replicas[ORDERS].log.log_end_offset == 5
     assert core.replicas[ORDERS].log.log_start_offset == 0
+
+
+def test_the_members_before_and_after_the_expiry_of_a_group_are_not_two_owners() -> None:
+    cluster, client = cluster_with(
+        GROUP_SETTINGS | {"offsets.retention.check.interval.ms": "100"}, {}
+    )
+    history, load = client.history.groups, GroupLoad(cluster, {"orders": 1})
+    plan = GroupPlan("g", 1, RANGE, restless=0)
+    first, second = (
+        GroupMember(SimClient(cluster, name, client.history), plan, ["orders"], load.coordinators)
+        for name in ("first", "second")
+    )
+    load.add("g", first, 0)
+    cluster.run_until(lambda: load.have_begun, 10_000, "the first member has the partition")
+    first.client.is_stopped = True
+    first.die()
+    cluster.run(5_000)  # Its session expires. The group has no offsets, so it is deleted.
+    load.add("g", second, 0)
+    cluster.run(5_000)
+    assert len(history.owners["g", 1, ORDERS]) == 2
+    assert list(groups.find(history, {})) == []
