@@ -68,6 +68,7 @@ QUOTAS: Final[dict[str, list[float]]] = {
 """The values of each quota, from a very low one to one that hardly matters."""
 JUMPS: Final = 4
 """How often the clock of the cluster is moved."""
+JUMP_LENGTHS_MS: Final = [1_000, 60_000, 4 * 3_600_000]
 CANCELS: Final = 0.25
 THROTTLES: Final = 0.2
 RATES: Final = [500, 5_000, 1_000_000, None]
@@ -261,7 +262,7 @@ class Changes:
             yield Sleep(choice.randint(100, 5000))
             if client.is_stopped:
                 break
-            client.cluster.advance(choice.choice([1_000, 60_000, 4 * 3_600_000]))
+            client.cluster.advance(choice.choice(JUMP_LENGTHS_MS))
 
     def delete_records(
         self, client: SimClient, partitions: Callable[[], list[TopicPartition]]

@@ -63,7 +63,9 @@ GARBLED_SEEDS: Final = 0.1
 """The fraction of seeds in which bits of replicated records change on the network."""
 COMPACTED_SEEDS: Final = 0.3
 RETENTION_SEEDS: Final = 0.2
-KEEPS_TOMBSTONES_MS: Final = 10_000_000
+KEEPS_TOMBSTONES_MS: Final = 24 * 3_600_000
+"""Longer than all jumps of the clocks together. A replica that is away while a tombstone expires
+keeps the deleted key, which the checks of seeds with `keeps_tombstones` do not allow."""
 SHORT_PAUSES_MS: Final = (10, 300)
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.sim.changes import JUMP_LENGTHS_MS, JUMPS
 from kcluster.sim.disk_faults import CORRUPT, POWER
-from kcluster.sim.faults import KINDS, Faults, method_name
+from kcluster.sim.faults import CLOCK_JUMP_MAX_MS, KINDS, Faults, method_name
 from kcluster.sim.options import CHANGES, Options, draw
 from kcluster.sim.role_faults import ON_ROLES
 
@@ -44,6 +45,18 @@ def test_bytes_are_lost_on_fewer_brokers_than_acknowledge_a_write(
             assert options.flushes or options.victims < lowest
         if CORRUPT in options.faults:
             assert options.victims < lowest
+
+
+def test_no_clock_moves_far_enough_to_expire_tombstones_that_a_seed_keeps(
+    drawn: list[Options],
+) -> None:
+    furthest_ms = JUMPS * max(JUMP_LENGTHS_MS) + 2 * CLOCK_JUMP_MAX_MS
+    retentions_ms = {
+        int(options.settings["log.cleaner.delete.retention.ms"])
+        for options in drawn
+        if options.is_compacted and options.keeps_tombstones
+    }
+    assert min(retentions_ms) > furthest_ms
 
 
 @pytest.mark.parametrize("change", CHANGES)
