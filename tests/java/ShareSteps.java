@@ -16,6 +16,8 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 public class ShareSteps {
     static final int RENEWALS = 8;
     static final int WORK_MS = 500;
+    /** This is longer than two locks. */
+    static final int LATE_MS = 5000;
 
     static int renewals = 0;
 
@@ -49,7 +51,7 @@ public class ShareSteps {
             return renewals++ < RENEWALS ? AcknowledgeType.RENEW : AcknowledgeType.ACCEPT;
         }
         if (record.value().equals("late") && record.deliveryCount().orElseThrow() == 1) {
-            Thread.sleep(RENEWALS * WORK_MS);
+            Thread.sleep(LATE_MS);
         }
         return switch (record.value()) {
             case "release" -> AcknowledgeType.RELEASE;

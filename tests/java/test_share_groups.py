@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import threading
 import time
@@ -197,7 +198,8 @@ def classes(tmp_path_factory: pytest.TempPathFactory) -> Path:
         pytest.param(
             ["late"],
             1,
-            ["0:1 InvalidRecordStateException", "0:2"],
+            # Java's client may fetch while its program works. Then the second lock ends, too.
+            ["0:1 InvalidRecordStateException", "0:2( InvalidRecordStateException)?"],
             id="a lock that is not renewed ends",
         ),
     ],
@@ -218,8 +220,8 @@ def test_explicit_acknowledgements(
     with running(command, subprocess.PIPE) as member:
         assert member.stdout is not None
         for poll in polls:
-            assert member.stdout.readline().decode().strip() == poll
-        assert lag(queues.bootstrap, topic) == 0
+            assert re.fullmatch(poll, member.stdout.readline().decode().strip())
+        wait(lambda: lag(queues.bootstrap, topic) == 0, member, "all records are finished")
 
 
 # --- rights ---------------------------------------------------------------------------------

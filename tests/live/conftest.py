@@ -33,6 +33,7 @@ HEALTHY_S = 30
 POLL_S, POLL_MAX_S = 0.01, 0.1
 """The pause between two looks grows from the first to the second. A status takes 3 ms of processor
 time, and 12 ms with 180 partitions."""
+_topic_numbers = itertools.count(1)
 CONSUMER_GROUP_OPTIONS = {"group.consumer.heartbeat.interval.ms": "500"}
 """As often as the members of other groups are heard. Their sessions stay as long as they are:
 librdkafka may wait for 10 s before it connects to a broker again."""
@@ -83,7 +84,6 @@ class LiveCluster:
         self.bootstrap = self._read_until_up()
         self.control: ControlClient = connect(name)
         self.servers = BusClient()
-        self._topics = itertools.count(1)
 
     def _read_until_up(self) -> str:
         decoder = msgspec.json.Decoder(c.Line)
@@ -138,9 +138,9 @@ class LiveCluster:
         configs: dict[str, str] | None = None,
     ) -> str:
         """A new topic; its name."""
-        # Clients of another test run may reach this cluster, on a port that a broker of theirs had.
+        # Clients of another test may reach this cluster, on a port that a broker of theirs had.
         # They create the topics that they read.
-        name = name or f"topic-{os.getpid()}-{next(self._topics)}"
+        name = name or f"topic-{os.getpid()}-{next(_topic_numbers)}"
         broker = any_broker(self.states(), self.servers, self.name)
         response = broker.request(
             create_topics.CreateTopicsRequest(
