@@ -8,29 +8,23 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Mapping
-from itertools import pairwise
 from typing import Final
 
 import msgspec
 
 from kcluster.config.altering import check_retention
 from kcluster.config.brokers import BROKER_SETTINGS
-from kcluster.config.groups import GROUP_SETTINGS, bounds
 from kcluster.config.settings import Settings
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_together
 from kcluster.config.users import users_problem
 from kcluster.errors import ApiError, UsageError
 
 ORDERED: Final = (
-    *(
-        pair
-        for setting in GROUP_SETTINGS.values()
-        if setting.synonym and not setting.no_effect
-        for pair in pairwise((bounds(setting.name)[0], setting.synonym, bounds(setting.name)[1]))
-    ),
+    ("group.consumer.min.session.timeout.ms", "group.consumer.session.timeout.ms"),
+    ("group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
+    ("group.consumer.min.heartbeat.interval.ms", "group.consumer.heartbeat.interval.ms"),
+    ("group.consumer.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
     ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms"),
-    ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
-    ("group.share.max.size", "group.share.max.share.sessions"),
     ("socket.request.max.bytes", "queued.max.request.bytes"),
 )
 """Pairs of settings. The value of the first must be at most that of the second, unless the second
@@ -164,14 +158,9 @@ def _together(options: dict[str, str]) -> list[Refusal]:
         least, most = settings.int(low), settings.int(high)
         if (low in options or high in options) and least > most > 0:
             given = " ".join(f"{name}={options[name]}" for name in (low, high) if name in options)
-            why = f"{low} must be at most {high}: {least} is more than {most}."
-            if low not in options and ".min." in low:
-                why += f" Also set {low}={most}."
-            found.append(Refusal(given, why))
-    heartbeat, session = "group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"
-    if settings.int(heartbeat) == settings.int(session):
-        given = " ".join(f"{n}={options[n]}" for n in (heartbeat, session) if n in options)
-        found.append(Refusal(given, f"{heartbeat} must be less than {session}."))
+            found.append(
+                Refusal(given, f"{low} must be at most {high}: {least} is more than {most}.")
+            )
     try:
         check_topic_together(settings.topic_values({}))
     except ApiError as error:

@@ -13,6 +13,7 @@ from kcluster.config.groups import (
     reset_duration_ms,
 )
 from kcluster.config.start import read_start
+from kcluster.core.coordinators.groups.share.settings import settings_of
 from kcluster.errors import ApiError
 
 
@@ -52,7 +53,14 @@ def test_the_refusal_of_a_short_lock_names_the_option_that_allows_it() -> None:
     check_group_together(short, Settings(read_start({name: value}).options).int)
 
 
-def test_a_heartbeat_of_share_groups_must_come_before_the_session_ends() -> None:
-    given = {"group.share.min.session.timeout.ms": "5000", "group.share.session.timeout.ms": "5000"}
-    [refusal] = read_start(given).refused
-    assert "must be less than" in refusal.why
+def test_the_defaults_of_share_groups_may_lie_outside_the_bounds() -> None:
+    """Earlier releases have started with such settings."""
+    given = {
+        "group.share.session.timeout.ms": "3000",
+        "group.share.record.lock.duration.ms": "2000",
+    }
+    start = read_start(given)
+    assert start.refused == []
+    group = settings_of(Settings(start.options), {})
+    assert (group.session_timeout_ms, group.heartbeat_interval_ms) == (3000, 1000)
+    assert group.lock_duration_ms == 2000
