@@ -23,7 +23,7 @@ from kcluster.core.broker.addresses import endpoints
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
 from kcluster.model import SUPERVISOR
-from kcluster.wire.apis import API_VERSIONS
+from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
 from kcluster.wire.error_answers import divide, join, put_error, refusal, topics_of
 from kcluster.wire.faults import FaultStruck
 from kcluster.wire.message import Message, Struct, encode
@@ -163,7 +163,9 @@ class RequestFaults:
         if not fault.error and not fault.no_answer and not fault.close:
             return request
         rest = None
-        if fault.topic and fault.error:
+        # A member names a partition to its share session only once (KIP-932). If the rest of that
+        # request succeeded, the member would never notice that the session lacks the partition.
+        if fault.topic and fault.error and call.header.api_key != SHARE_FETCH:
             request, rest = divide(request, self.meant(fault))
         has_no_answer = False
         if isinstance(request, produce.ProduceRequest):

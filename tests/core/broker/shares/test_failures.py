@@ -6,6 +6,9 @@ from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire import bus
+from kcluster.wire.apis import SHARE_FETCH
+from kcluster.wire.messages.share_fetch import FetchPartition, FetchTopic
+from kcluster.wire.request_fault import RequestFault
 from tests.core.broker.groups_stage import OFFSETS_ID
 from tests.core.broker.shares.stage import (
     ACCEPT,
@@ -17,6 +20,7 @@ from tests.core.broker.shares.stage import (
     error_of,
     parts_of,
 )
+from tests.core.broker.test_request_faults import set_faults
 
 
 def test_a_new_leader_delivers_all_that_was_not_accepted() -> None:
@@ -133,6 +137,17 @@ def test_messages_of_a_process_that_is_no_broker_are_ignored() -> None:
         broker.hears(77, message)
         broker.hears(77, message, b"\xc1")
     assert not broker.stage.wires
+
+
+def test_a_fault_for_one_topic_leaves_no_session_that_lacks_this_topic() -> None:
+    queue = Queue().fill(1)
+    worker = queue.worker()
+    error = ErrorCode.KAFKA_STORAGE_ERROR
+    set_faults(queue.stage[1], RequestFault(api=SHARE_FETCH, topic="orders", error=error))
+    worker.begin_fetch(topics=[FetchTopic(id, [FetchPartition(0)]) for id in (ORDERS, STATE_ID)])
+    assert error_of(worker.answer()) == error
+    worker.begin_fetch(topics=[])
+    assert error_of(worker.answer()) == ErrorCode.SHARE_SESSION_NOT_FOUND
 
 
 def test_a_group_that_does_not_exist_gets_no_records_and_no_state() -> None:
