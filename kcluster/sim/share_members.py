@@ -7,7 +7,7 @@ When it is settled, it stays and works quickly.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
@@ -19,6 +19,8 @@ from kcluster.sim.clients import SimClient, Sleep, Task
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 KINDS: Final = (AcknowledgeType.RELEASE, AcknowledgeType.REJECT, AcknowledgeType.RENEW)
+MOST_RECORDS: Final = 500
+"""The largest number of records that a member asks for in one fetch."""
 POISON: Final = 37
 """One of so many records is released by every member, until it is archived."""
 
@@ -114,7 +116,7 @@ class ShareMember(Application[ShareConsumerCore]):
         self._starts += 1
         self._taken.clear()
         settings = ShareSettings(
-            max_records=chance.choice([3, 20, 500]),
+            max_records=chance.choice([3, 20, MOST_RECORDS]),
             is_strict=chance.random() < 0.3,
             max_wait_ms=chance.choice([200, 1000]),
             buffer_bytes=chance.choice([2_000, 1 << 20]),
@@ -138,6 +140,9 @@ class ShareMember(Application[ShareConsumerCore]):
         core.results.clear()
         if core.is_closing:
             return
+        if self.is_settled and core.settings.max_records < MOST_RECORDS:
+            # With small fetches on a slow network, a backlog would last longer than the simulation.
+            core.settings = replace(core.settings, max_records=MOST_RECORDS)
         if now_ms >= self._busy_until_ms:
             for record in self._taken:
                 core.acknowledge(record, self._kind(record), now_ms)
