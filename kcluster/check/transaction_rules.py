@@ -229,6 +229,8 @@ class CoordinatedTransactions:
         new = Held(id, value.producer_id, epoch, state, partitions, records_epoch=epoch)
         if old is not None:
             if state in (_PC, _PA):
+                if (old.state, old.epoch, old.partitions) == (state, epoch, partitions):
+                    return  # A new coordinator stores a decision again before it sends markers.
                 new.records_epoch = old.epoch
             self._follows(old, new)
             # It may have another producer id from now on.

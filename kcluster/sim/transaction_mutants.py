@@ -41,14 +41,6 @@ def _stores_no_partitions(was: Any) -> Any:
     return write
 
 
-def _sends_no_markers(was: Any) -> Any:
-    def loaded(self: Any, turn: Any, took_ms: int) -> None:
-        with patch(Markers, "write", always(None))[0].applied():
-            was(self, turn, took_ms)
-
-    return loaded
-
-
 def _includes_the_first_unstable_offset(was: Any) -> Any:
     return property(lambda log: min(was.fget(log) + 1, log.high_watermark))
 
@@ -232,7 +224,7 @@ TRANSACTION_MUTANTS = by_name(
     _mutant(
         "new-coordinator-sends-no-markers",
         "a new coordinator writes no markers for transactions that the last one has decided",
-        "TXN-2, TXN-7", ("KAFKA-5131",), patch(TransactionShard, "loaded", _sends_no_markers),
+        "TXN-2, TXN-7", ("KAFKA-5131",), patch(TransactionShard, "_decide_again", always(None)),
     ),
     _mutant(
         "reads-the-first-unstable-offset",

@@ -21,7 +21,7 @@ import msgspec
 from kcluster.core import traces
 from kcluster.core.coordinators.shard import Done, Phase, Shard, ShardLog
 from kcluster.core.coordinators.transactions import records, transaction
-from kcluster.core.coordinators.transactions.markers import Markers, Send
+from kcluster.core.coordinators.transactions.markers import RETRY_MS, Markers, Send
 from kcluster.core.coordinators.transactions.transaction import (
     Event,
     Producer,
@@ -30,7 +30,7 @@ from kcluster.core.coordinators.transactions.transaction import (
 )
 from kcluster.core.metadata.features import TRANSACTION_VERSION, levels
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.purgatory import Deadlines
+from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
@@ -130,9 +130,23 @@ class TransactionShard(Shard):
             left_ms = 0 if is_fenced else found.started_ms + found.timeout_ms - turn.wall_ms
             entry.deadline_ms = _passed_ms(turn) + min(max(left_ms, 0), found.timeout_ms)
             if found.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
-                self._markers.write(turn, id, found)
+                self._decide_again(turn, id)
         if has_fenced:
             self.abort_overdue(turn, ABORTED_AT_LOAD)
+
+    def _decide_again(self, turn: Turn, id: str) -> None:
+        """Store a loaded decision again. Its markers are sent when that is committed (TXN-1).
+
+        The previous coordinator may have an uncommitted record that completes the transaction.
+        Until this epoch has a committed record, that broker can lead again and commit it. A late
+        marker from here could then end the producer's next transaction."""
+        if self.phase is not Phase.ACTIVE:
+            return
+        try:
+            self._write(turn, id, self.entries[id].transaction, None)
+        except ApiError:
+            # Too few replicas are in sync.
+            self.deadlines.add(turn, RETRY_MS, Later(lambda later: self._decide_again(later, id)))
 
     def discard(self, turn: Turn) -> None:
         self._markers.close()

@@ -119,6 +119,11 @@ class Coordinator:
         )
         while self.shard.load(self.turn):
             pass
+        self._again = slice(0, 0)
+        """Where a decision among `transactions` was stored again."""
+        if transactions:
+            self._again = slice(len(batch), len(self.log.records))
+            self.commit()
 
     def lead(self, tp: TopicPartition, leader: int) -> None:
         replicas = [1, 2, 3]
@@ -211,8 +216,10 @@ class Coordinator:
 
     @property
     def written(self) -> list[Transaction | None]:
-        """The states of `ID` in the log; None for a tombstone."""
-        return states(self.log.records)
+        """The states of `ID` in the log, without those of `_again`; None for a tombstone."""
+        found = list(self.log.records)
+        del found[self._again]
+        return states(found)
 
     @property
     def last(self) -> Transaction:

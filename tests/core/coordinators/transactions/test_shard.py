@@ -223,13 +223,14 @@ def test_the_number_of_unanswered_marker_requests_is_limited(
     open_one = stored(State.PREPARE_COMMIT, partitions=frozenset({A0}))
     batch = [records.record(f"id-{number}", open_one) for number in range(5)]
     coordinator = Coordinator(log=FakeShardLog(batch, 5))
+    coordinator.commit()
     answered = 0
     while coordinator.markers:
         assert len(coordinator.markers) <= 2
         coordinator.markers.pop(0).answer(coordinator.turn)
         answered += 1
     assert answered == 5
-    assert len(coordinator.log.records) == 10
+    assert len(coordinator.log.records) == 15
 
 
 # --- the next coordinator -------------------------------------------------------------------------
@@ -241,6 +242,7 @@ def test_the_next_coordinator_goes_on_in_every_state(state: State) -> None:
     coordinator = successor(Coordinator(stored(state)))
     if state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
         commits = state is State.PREPARE_COMMIT
+        coordinator.commit()
         assert marked(coordinator) == [(1, [A0], commits, 3), (2, [A1], commits, 3)]
         coordinator.answer_markers()
         assert coordinator.last.state is (
@@ -254,6 +256,19 @@ def test_the_next_coordinator_goes_on_in_every_state(state: State) -> None:
         assert coordinator.commit() == [ErrorCode.NONE]
     coordinator.end(commits=True)
     assert coordinator.commit() == [ErrorCode.NONE]
+
+
+def test_the_next_coordinator_sends_markers_only_after_a_record_of_its_own_is_committed() -> None:
+    """TXN-1. Before that, its predecessor may lead again with the transaction complete."""
+    decided = stored(State.PREPARE_COMMIT)
+    log = FakeShardLog([records.record(ID, decided)], 1)
+    log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS] * 2
+    coordinator = Coordinator(log=log)
+    coordinator.wait(2 * RETRY_MS)
+    assert coordinator.written == [decided, decided]
+    assert coordinator.markers == []
+    coordinator.commit()
+    assert len(coordinator.markers) == 2
 
 
 def test_the_next_coordinator_ends_the_transaction_in_all_its_partitions() -> None:
