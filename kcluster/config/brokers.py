@@ -240,8 +240,6 @@ BROKER_SETTINGS: Final = table(
     Definition("group.share.max.share.sessions", _I, "2000", low=1,
          doc="The largest number of share sessions of a broker. Each member of a share group has "
          "one with each broker that it fetches from."),
-    Definition("group.share.assignors", _LIST, "simple", choices=("simple",), may_be_empty=False,
-         doc="The assignor of share groups."),
     Definition("share.coordinator.state.topic.min.isr", Kind.SHORT, "2", low=1,
          doc="The min.insync.replicas of __share_group_state."),
     Definition("share.coordinator.state.topic.num.partitions", _I, "12", low=1,
@@ -249,8 +247,9 @@ BROKER_SETTINGS: Final = table(
     Definition("share.coordinator.state.topic.replication.factor", Kind.SHORT, "3", low=1,
          doc="The replication factor of __share_group_state. With fewer brokers, it is their "
          "number."),
-    Definition("share.coordinator.state.topic.segment.bytes", _I, "8388608", low=1048576,
-         doc="The segment.bytes of __share_group_state (Kafka: 104857600)."),
+    Definition("share.coordinator.state.topic.segment.bytes", _I, "8388608", low=1,
+         doc="The segment.bytes of __share_group_state (Kafka: 104857600). A value below 1 MiB "
+         "counts as 1 MiB."),
     Definition("share.coordinator.write.timeout.ms", _I, "5000", low=1,
          doc="How long a change of the state of a share group waits until the in-sync replicas "
          "have stored it."),

@@ -101,6 +101,9 @@ _WITHOUT_EFFECT: Final = {
     "A kcluster coordinator reads its log in parts of 256 KiB.": """
         transaction.state.log.load.buffer.size int 5242880 1..
     """,
+    "Share groups of kcluster always have the assignor `simple`.": """
+        group.share.assignors list simple
+    """,
     "A share coordinator of kcluster writes only snapshots, at once, to a compacted topic.": """
         share.coordinator.append.linger.ms int -1 -1..
         share.coordinator.cached.buffer.max.bytes int 1048588 524288.. dynamic

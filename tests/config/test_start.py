@@ -61,7 +61,6 @@ def test_a_compose_file_of_a_single_broker_is_understood() -> None:
         ("log.retention.hours", "0", "greater than or equal to 1"),
         ("log.cleaner.max.compaction.lag.ms", "0", "Value must be at least 1"),
         ("group.consumer.min.session.timeout.ms", "50000", "50000 is more than 45000"),
-        ("group.share.assignors", "range", "must be one of: simple"),
         ("queued.max.request.bytes", "1000", "must be at most queued.max.request.bytes"),
     ],
 )

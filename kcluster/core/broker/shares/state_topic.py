@@ -37,6 +37,9 @@ LONGEST_PAUSE_MS: Final = 320
 """The results of failed commands are held back, so that their senders may repeat them at once. The
 pause doubles while all commands for a partition of the topic fail."""
 
+SEGMENT_BYTES_MIN: Final = 1 << 20
+"""The lowest segment.bytes of a topic. The setting of the broker may be lower, as in Kafka."""
+
 PLACES_MAX: Final = 10_000
 """For how many share-partitions the partition of the topic is remembered."""
 
@@ -72,11 +75,12 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
 
     def creatable(self) -> CreatableTopic:
         settings = self._known.settings
+        segment_bytes = settings.int("share.coordinator.state.topic.segment.bytes")
         return self._creatable(
             settings.int("share.coordinator.state.topic.num.partitions"),
             settings.int("share.coordinator.state.topic.replication.factor"),
             min_insync_replicas=settings.text("share.coordinator.state.topic.min.isr"),
-            segment_bytes=settings.text("share.coordinator.state.topic.segment.bytes"),
+            segment_bytes=str(max(segment_bytes, SEGMENT_BYTES_MIN)),
             unclean_leader_election_enable="false",
         )
 

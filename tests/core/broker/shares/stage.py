@@ -31,8 +31,10 @@ def beat(member: str = "a", epoch: int = 0, group: str = "g") -> ShareGroupHeart
 class Queue(Groups):
     """Broker 1 leads everything at first. `configs` are settings of the group, without `share.`."""
 
-    def __init__(self, brokers: int = 1, security: Any = NO_SECURITY, **configs: Any) -> None:
-        super().__init__(brokers, security=security, min_insync_replicas="1")
+    def __init__(
+        self, brokers: int = 1, security: Any = NO_SECURITY, settings: Any = None, **configs: Any
+    ) -> None:
+        super().__init__(brokers, security=security, min_insync_replicas="1", **settings or {})
         self.stage.dictate(r.TopicCreated(SHARE_STATE_TOPIC, STATE_ID))
         self.elect(STATE_ID, 1)
         self.configure(**{"auto_offset_reset": "earliest", **configs})

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.config.start import read_start
 from kcluster.core.coordinators.groups.share.assignor import assign
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import MemberChange, ShareGroupChanged
@@ -233,3 +234,14 @@ print([name for name in sys.modules if name.startswith("kcluster.") and "share" 
 """
     found = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
     assert found.stdout.strip() == b"[]"
+
+
+def test_share_settings_that_earlier_releases_ignored_keep_a_broker_working() -> None:
+    start = read_start(
+        {"share.coordinator.state.topic.segment.bytes": "1000", "group.share.assignors": "a.Class"}
+    )
+    assert not start.refused
+    queue = Queue(settings={name.replace(".", "_"): text for name, text in start.options.items()})
+    queue.join()
+    configs = queue.stage[1].core.parts.shares.states.creatable().configs
+    assert {each.name: each.value for each in configs}["segment.bytes"] == "1048576"
