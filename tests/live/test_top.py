@@ -195,6 +195,8 @@ def test_pages_show_segments_logs_and_groups(cluster: LiveCluster, seen: str) ->
     write(seen, 10)
     ok("consume", seen, "-c", "live", "-g", f"group-{seen}", "--from", "start", "-n", "10")
     write(seen, 50)
+    # The page shows the end of a log, and the group may have filled that with its own lines.
+    newest = cluster.topic()
 
     async def story(screen: Screen) -> None:
         await screen.press("slash", *seen, "enter")
@@ -202,7 +204,7 @@ def test_pages_show_segments_logs_and_groups(cluster: LiveCluster, seen: str) ->
         await screen.press("enter")
         await screen.until_seen(f"{seen}-0", "leads since", "WHOLE LOG", "high watermark")
         await screen.press("1", "l")
-        await screen.until_seen("log of broker-1", f"(topic='{seen}', partition=0")
+        await screen.until_seen("log of broker-1", f"(topic='{newest}', partition=0")
         await screen.press("G")
         await screen.until_seen(f"group-{seen}", "lag        50", "it has no members")
         await screen.press("O")
