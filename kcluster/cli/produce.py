@@ -194,21 +194,24 @@ def produce(
                 if reader.problem is not None:
                     raise reader.problem
 
-        try:
-            with nullcontext() if transaction is None else sender.in_transaction(aborts=abort):
-                if transaction is not None and is_typed:
-                    ends = "aborts" if abort else "commits"
-                    output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")
-                for number, line in enumerate(lines(), 1):
-                    if (record := parse(line, number)) is not None:
-                        sender.send(record, key_bytes, headers, partition)
-        except KeyboardInterrupt:
-            output.note("")
-            sender.give_up()
-        except (UsageError, ApiError) as problem:
-            sender.fail(problem)
-        else:
-            sender.finish()
+        with sender.handling_signals():
+            try:
+                with nullcontext() if transaction is None else sender.in_transaction(aborts=abort):
+                    if transaction is not None and is_typed:
+                        ends = "aborts" if abort else "commits"
+                        output.note(
+                            f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it"
+                        )
+                    for number, line in enumerate(lines(), 1):
+                        if (record := parse(line, number)) is not None:
+                            sender.send(record, key_bytes, headers, partition)
+            except KeyboardInterrupt:
+                output.note("")
+                sender.give_up()
+            except (UsageError, ApiError) as problem:
+                sender.fail(problem)
+            else:
+                sender.finish()
 
 
 def _timeout_ms(option: str, text: str) -> int:

@@ -8,8 +8,10 @@ import select
 import signal
 import sys
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from types import FrameType
 
 import typer
 
@@ -25,6 +27,9 @@ CHUNK_BYTES = 1 << 18
 
 INPUT_CHECK_MS = 10
 """How often the input is checked for new data while records are in flight."""
+
+INTERRUPT_CHECK_S = 0.1
+"""How often Ctrl-C is checked for while there is no input."""
 
 RESULT_CHECK_RECORDS = 200
 """How often the results of sent records are checked for errors, in records."""
@@ -84,12 +89,30 @@ class Sender:
         """What has become of the transaction, if the settings have a transactional id."""
 
     @contextmanager
+    def handling_signals(self) -> Iterator[None]:
+        """In the block, Ctrl-C raises KeyboardInterrupt only where no record or count gets lost."""
+        is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN
+        numbers = [] if is_ignored else [signal.SIGINT]
+        if self._settings.transactional_id is not None:
+            # These, too, abort the transaction, for which readers would otherwise wait.
+            numbers += [signal.SIGTERM, signal.SIGHUP]
+        before = {each: signal.signal(each, self._on_signal) for each in numbers}
+        try:
+            yield
+        finally:
+            for each, handler in before.items():
+                signal.signal(each, handler)
+
+    def _on_signal(self, _: int, frame: FrameType | None) -> None:
+        owners = (each.f_locals.get("self") for each, _ in traceback.walk_stack(frame))
+        if not any(each is self or each is self._producer for each in owners):
+            raise KeyboardInterrupt
+        self._producer._interrupt()
+
+    @contextmanager
     def in_transaction(self, *, aborts: bool) -> Iterator[None]:
         """Send the records of the block in one transaction. It is committed at the end of the
         block, or aborted with `aborts` and after an exception."""
-        for number in (signal.SIGTERM, signal.SIGHUP):
-            # These, too, abort the transaction, for which readers would otherwise wait.
-            signal.signal(number, signal.default_int_handler)
         self._commits = not aborts
         with self._producer.transaction() as transaction:
             with suppress(_RecordRefused):
@@ -109,7 +132,8 @@ class Sender:
         descriptor = sys.stdin.fileno()
         while not select.select([descriptor], [], [], 0)[0]:
             if self._producer.is_idle:
-                select.select([descriptor], [], [])
+                self._producer._raise_failure()
+                select.select([descriptor], [], [], INTERRUPT_CHECK_S)
             else:
                 self._take(self._producer.poll(INPUT_CHECK_MS))
         return os.read(descriptor, CHUNK_BYTES)
@@ -117,6 +141,7 @@ class Sender:
     def send(
         self, record: Input, key: bytes | None, headers: list[Header], partition: int | None
     ) -> None:
+        self._producer._raise_failure()
         timestamp_ms = record.timestamp_ms
         if (
             timestamp_ms is not None
@@ -198,6 +223,7 @@ class Sender:
         settings = self._settings
         is_done = self._producer.flush((settings.delivery_ms + settings.request_ms) / 1000 + LATE_S)
         self._take(self._producer.take())
+        self._producer._raise_failure()
         if not is_done:
             raise UsageError(
                 "not all records were acknowledged",

@@ -67,8 +67,9 @@ class BlockingRunner(Runner):
         self._alone_until_ms = NEVER_MS
         """Before this time, a new record has to wake a thread, because none would send it soon."""
         self._background: _Background | None = None
-        self._failure: Exception | None = None
-        """An error in the background thread. The next method that waits raises it."""
+        self._failure: BaseException | None = None
+        """An error in the background thread, or that of `_interrupt`. The next method that waits
+        raises it."""
         self._is_closed = False
         self._was_forked = False
         self._is_usable = True
@@ -104,9 +105,7 @@ class BlockingRunner(Runner):
         caller holds the lock. Raises UsageError when this client is closed."""
         if self._is_closed:
             raise self._closed()
-        if self._failure is not None:
-            failure, self._failure = self._failure, None
-            raise failure
+        self._raise_failure()
         if self._takes_over():
             return True
         if self._driven_by == BACKGROUND or self._driver.has_requests:
@@ -118,6 +117,17 @@ class BlockingRunner(Runner):
             finally:
                 self._waiting -= 1
         return False
+
+    def _interrupt(self) -> None:
+        """Raise KeyboardInterrupt between two steps. This is for a signal handler: if that raises
+        the exception itself, a step can lose a request or a response."""
+        self._failure = KeyboardInterrupt()
+        self._driver.wake()
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            failure, self._failure = self._failure, None
+            raise failure
 
     def _takes_over(self) -> bool:
         """Whether this thread drives from now on, because no other one does. The caller holds the

@@ -253,6 +253,32 @@ def test_ctrl_c_aborts_a_transaction(cluster: LiveCluster, topic: str) -> None:
     assert consumed(topic, "-g", topic, *READ_COMMITTED) == ""
 
 
+INTERRUPTED_WHILE_SENDING = """
+import runpy, signal
+from kcluster.client.driver import Driver
+
+def send(self, requests, send=Driver._send):
+    if any(type(each.request).__name__ == "ProduceRequest" for each in requests):
+        Driver._send = send
+        signal.raise_signal(signal.SIGINT)
+    send(self, requests)
+
+Driver._send = send
+runpy.run_module("kcluster.cli.main", run_name="__main__")
+"""
+
+
+def test_ctrl_c_loses_no_request_that_is_just_being_sent(cluster: LiveCluster, topic: str) -> None:
+    command = [sys.executable, "-c", INTERRUPTED_WHILE_SENDING, "produce", topic, "-c", "live"]
+    lines = "".join(f"{number}\n" for number in range(5000))
+    done = subprocess.run(
+        [*command, "--rate", "500"], input=lines, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    written = consumed(topic)
+    assert written and written != lines and lines.startswith(written)
+
+
 def test_a_fenced_transaction_is_explained(cluster: LiveCluster, topic: str) -> None:
     sending = held_open(topic, b"aborted\n", "--transaction", topic)
     with Admin(cluster=cluster.name) as admin:
