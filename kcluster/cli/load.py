@@ -21,6 +21,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
+from kcluster.cli.signal_handlers import handling
 from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, show
 from kcluster.errors import UsageError
 
@@ -165,12 +166,8 @@ def interrupts() -> Iterator[threading.Event]:
             raise KeyboardInterrupt
         interrupted.set()
 
-    before = {each: signal.signal(each, note) for each in (signal.SIGINT, signal.SIGTERM)}
-    try:
+    with handling((signal.SIGINT, signal.SIGTERM), note):
         yield interrupted
-    finally:
-        for each, handler in before.items():
-            signal.signal(each, handler)
 
 
 def _watch(load: Load, interrupted: threading.Event, *, as_json: bool) -> None:

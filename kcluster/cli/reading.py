@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from kcluster.cli import output, records, waiting
 from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted
+from kcluster.cli.signal_handlers import handling
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import Consumed, From, Place
 from kcluster.client_core.exchange import Patience
@@ -205,9 +206,5 @@ def signals() -> Iterator[list[int]]:
             raise KeyboardInterrupt
         received.append(number)
 
-    before = {each: signal.signal(each, note) for each in (signal.SIGINT, signal.SIGTERM)}
-    try:
+    with handling((signal.SIGINT, signal.SIGTERM), note):
         yield received
-    finally:
-        for each, handler in before.items():
-            signal.signal(each, handler)

@@ -23,6 +23,7 @@ from kcluster.cli import output
 from kcluster.cli.broker_settings import broker_settings
 from kcluster.cli.options import milliseconds, new_topic, rack_names, settings
 from kcluster.cli.parameters import argument, option
+from kcluster.cli.signal_handlers import handling
 from kcluster.cli.start_options import (
     FIRST_ID_MAX,
     Acls,
@@ -220,12 +221,8 @@ def passing_on_signals(process: subprocess.Popen[bytes]) -> Iterator[None]:
             return  # the terminal sends Ctrl-C and Ctrl-\ to the program, too
         process.send_signal(number)
 
-    before = {number: signal.signal(number, pass_on) for number in PASSED_ON}
-    try:
+    with handling(PASSED_ON, pass_on):
         yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
 
 
 def _has_terminal() -> bool:

@@ -17,6 +17,7 @@ import typer
 
 from kcluster.cli import output, records
 from kcluster.cli.jsonl import Input
+from kcluster.cli.signal_handlers import handling
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, UsageError
@@ -29,7 +30,7 @@ INPUT_CHECK_MS = 10
 """How often the input is checked for new data while records are in flight."""
 
 INTERRUPT_CHECK_S = 0.1
-"""How often Ctrl-C is checked for while there is no input."""
+"""While there is no input, the sender checks this often whether Ctrl-C was pressed."""
 
 RESULT_CHECK_RECORDS = 200
 """How often the results of sent records are checked for errors, in records."""
@@ -96,14 +97,12 @@ class Sender:
         if self._settings.transactional_id is not None:
             # These, too, abort the transaction, for which readers would otherwise wait.
             numbers += [signal.SIGTERM, signal.SIGHUP]
-        before = {each: signal.signal(each, self._on_signal) for each in numbers}
-        try:
+        with handling(numbers, self._on_signal):
             yield
-        finally:
-            for each, handler in before.items():
-                signal.signal(each, handler)
 
     def _on_signal(self, _: int, frame: FrameType | None) -> None:
+        """The handler raises KeyboardInterrupt at once, unless a method of this sender or of its
+        producer is running. Then the producer keeps the exception until it is safe to raise."""
         owners = (each.f_locals.get("self") for each, _ in traceback.walk_stack(frame))
         if not any(each is self or each is self._producer for each in owners):
             raise KeyboardInterrupt

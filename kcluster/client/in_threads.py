@@ -68,8 +68,8 @@ class BlockingRunner(Runner):
         """Before this time, a new record has to wake a thread, because none would send it soon."""
         self._background: _Background | None = None
         self._failure: BaseException | None = None
-        """An error in the background thread, or that of `_interrupt`. The next method that waits
-        raises it."""
+        """The background thread stores its error here, and `_interrupt` a KeyboardInterrupt. The
+        next method that waits raises it."""
         self._is_closed = False
         self._was_forked = False
         self._is_usable = True
@@ -119,8 +119,8 @@ class BlockingRunner(Runner):
         return False
 
     def _interrupt(self) -> None:
-        """Raise KeyboardInterrupt between two steps. This is for a signal handler: if that raises
-        the exception itself, a step can lose a request or a response."""
+        """A signal handler calls this to have KeyboardInterrupt raised between two steps. If the
+        handler raised it in a step, the client could lose a request or a response."""
         self._failure = KeyboardInterrupt()
         self._driver.wake()
 

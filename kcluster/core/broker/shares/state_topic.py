@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from kcluster.config import TOPIC_SETTINGS
 from kcluster.core.broker import leadership
 from kcluster.core.broker.combined_answer import CombinedAnswer
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
@@ -36,9 +37,6 @@ FIRST_PAUSE_MS: Final = 10
 LONGEST_PAUSE_MS: Final = 320
 """The results of failed commands are held back, so that their senders may repeat them at once. The
 pause doubles while all commands for a partition of the topic fail."""
-
-SEGMENT_BYTES_MIN: Final = 1 << 20
-"""The lowest segment.bytes of a topic. The setting of the broker may be lower, as in Kafka."""
 
 PLACES_MAX: Final = 10_000
 """For how many share-partitions the partition of the topic is remembered."""
@@ -75,12 +73,13 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
 
     def creatable(self) -> CreatableTopic:
         settings = self._known.settings
+        # As in Kafka, the broker's setting accepts values that are too low for a topic.
         segment_bytes = settings.int("share.coordinator.state.topic.segment.bytes")
         return self._creatable(
             settings.int("share.coordinator.state.topic.num.partitions"),
             settings.int("share.coordinator.state.topic.replication.factor"),
             min_insync_replicas=settings.text("share.coordinator.state.topic.min.isr"),
-            segment_bytes=str(max(segment_bytes, SEGMENT_BYTES_MIN)),
+            segment_bytes=str(max(segment_bytes, TOPIC_SETTINGS["segment.bytes"].low or 0)),
             unclean_leader_election_enable="false",
         )
 

@@ -48,7 +48,7 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
     heartbeat_ms = number("share.heartbeat.interval.ms")
     return ShareSettings(
         session_timeout_ms=session_ms,
-        # Brokers also start with a session timeout that ends before the next heartbeat is due.
+        # A broker accepts any heartbeat interval, but a member must not expire between heartbeats.
         heartbeat_interval_ms=heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3,
         max_size=broker.int("group.share.max.size"),
         lock_duration_ms=number("share.record.lock.duration.ms"),
