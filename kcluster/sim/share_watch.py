@@ -199,7 +199,7 @@ class ShareWatch:
         """A value that changes when the broker's partitions or its view of the cluster change."""
         core: Any = process.core
         logs = [
-            (tp, id(replica.leader), replica.log.high_watermark, replica.log.log_start_offset)
+            (tp, replica.leader, replica.log.high_watermark, replica.log.log_start_offset)
             for tp, replica in core.replicas.items()
             if tp.topic in self._topics and replica.leader is not None
         ]

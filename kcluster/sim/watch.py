@@ -332,6 +332,8 @@ def stamp_of(replica: Any) -> object:
         replica.topic_id, replica.offline, replica.leader_epoch, log.log_start_offset,
         log.written_end, log.high_watermark, log.compactions, id(log.config), id(replica.state),
         None if leader is None else (id(leader), leader.isr, leader.maximal_isr),
+        # The stamp keeps these objects alive, so that no new object gets one of their ids.
+        log.config, replica.state, leader,
     )  # fmt: skip
 
 
