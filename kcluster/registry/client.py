@@ -4,28 +4,33 @@
     registry.version("orders-value").schema
     registry.request("PUT", "/mode", {"mode": "IMPORT"})
 
-The client keeps one connection open. It follows no redirect, so its password only goes to the
-address that the user has named. No message contains the password.
+The client keeps its connections open, and repeats a request after a temporary failure, as
+`retries` says. It follows no redirect, so its password only goes to the address that the user has
+named. No message contains the password.
 """
 
 from __future__ import annotations
 
 import base64
+import functools
 import http.client
 import re
 import ssl
-import threading
 import time
+from collections.abc import Callable
+from random import Random
 from typing import Any, Final, Self, TypeVar
 from urllib.parse import quote, unquote, urlsplit
 
 import msgspec
 
+from kcluster import clock
 from kcluster.client import access
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from kcluster.model import printable
+from kcluster.registry import retries
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
 from kcluster.supervisor_client.find import locate, running_cluster, security_dir
 from kcluster.supervisor_client.passwords import registry_token_file
@@ -33,7 +38,14 @@ from kcluster.wire.security import Security
 
 TIMEOUT_S: Final = 30.0
 
+SLOW_S: Final = 5.0
+"""A registry that takes so long to refuse its first request counts as down. Ours takes 10 s while
+its brokers are down."""
+
 ANSWER_BYTES_MAX: Final = 64 << 20
+
+PAGES_MAX: Final = 1000
+"""How many requests fetch one list."""
 
 REFERENCED_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 16 << 20
@@ -66,15 +78,28 @@ class _Failure(msgspec.Struct):
     message: str | None = None
 
 
-class Refused(UsageError):
+class RequestFailed(UsageError):
+    """A request has failed, also in its retries."""
+
+    is_temporary = False
+    """Whether the same request may succeed later."""
+    retry_after_s = 0.0
+    """How long the registry has asked its client to wait."""
+
+
+class Refused(RequestFailed):
     """The registry has answered with an error. `code` is an `errors.Code`, or an HTTP status."""
 
     status = 0
     code = 0
 
 
-class Unreachable(UsageError):
+class Unreachable(RequestFailed):
     """No answer of a registry has arrived."""
+
+
+class _TooLarge(OSError):
+    """An answer has more than ANSWER_BYTES_MAX."""
 
 
 def split_url(text: str) -> tuple[str, str, str]:
@@ -112,17 +137,25 @@ class RegistryClient:
         self.url, user, password = split_url(url)
         self.timeout_s = timeout_s
         """How long a request waits for the connection, and for the answer."""
+        self.patience_s = retries.PATIENCE_S
+        """No retry begins later than this after the first attempt of a request."""
+        self._has_served = False
+        self._random = Random()
         given = security or ClientSecurity()
         self._token_file = given.token_file
         self._user = (given.user, given.password) if given.signs_in else (user, password)
         parts = urlsplit(self.url)
         self._path = parts.path
-        self._lock = threading.Lock()
-        self._connection = (
-            http.client.HTTPSConnection(parts.netloc, context=access.tls_context(given))
+        self._new_connection: Callable[[], http.client.HTTPConnection] = (
+            functools.partial(
+                http.client.HTTPSConnection, parts.netloc, context=access.tls_context(given)
+            )
             if parts.scheme == "https"
-            else http.client.HTTPConnection(parts.netloc)
+            else functools.partial(http.client.HTTPConnection, parts.netloc)
         )
+        self._connections = [self._new_connection()]
+        """Requests that overlap have a connection each, so that no thread waits for another."""
+        self._idle = list(self._connections)
 
     def __enter__(self) -> Self:
         return self
@@ -131,7 +164,8 @@ class RegistryClient:
         self.close()
 
     def close(self) -> None:
-        self._connection.close()
+        for each in self._connections:
+            each.close()
 
     # --- subjects and schemas
 
@@ -218,20 +252,71 @@ class RegistryClient:
     def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
         """As `request`, for an answer that has to be of this type."""
         content = None if body is None else msgspec.json.encode(body)
-        with self._lock:
-            response, answer = self._exchange(method, path, content)
-        if not 200 <= response.status < 300:
-            raise self._refusal(response, answer)
+        answer = self._with_retries(method, path, content)
         try:
             return msgspec.json.decode(answer or b"null", type=kind)
         except (ValueError, RecursionError) as error:
             why = printable(f"its answer to {method} {path} cannot be read: {error}")
             raise Unreachable(f"{self.url} does not answer like a schema registry", why) from None
 
+    def pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
+        """The items of a list whose answers the registry may cut off, as Confluent's does with
+        `/schemas` after 1,000, and whether they are known to be all. That is unknown if the
+        registry ignores `offset`. `path` has a query, and the items are hashable."""
+        items: dict[T, None] = {}
+        offset = 0
+        for _ in range(PAGES_MAX):
+            try:
+                page = self.ask(kind, "GET", path + f"&offset={offset}" * bool(offset))
+            except Refused as refusal:
+                # A registry may refuse the parameter, or an offset beyond the end.
+                if not offset or refusal.status not in (400, 404, 422):
+                    raise
+                return list(items), False
+            if items.keys() >= set(page):
+                return list(items), not page
+            items |= dict.fromkeys(page)
+            offset += len(page)
+        why = f"its answer to GET {path} has more than {PAGES_MAX:,} pages"
+        raise Unreachable(f"{self.url} does not answer like a schema registry", why)
+
+    def _with_retries(self, method: str, path: str, content: bytes | None) -> bytes:
+        began, count = clock.monotonic(), 0
+        while True:
+            attempted = clock.monotonic()
+            try:
+                return self._attempt(method, path, content)
+            except RequestFailed as failure:
+                now = clock.monotonic()
+                # Confluent's client also waits for a registry that is down from the start. Its
+                # user is a program, and ours may have mistyped the address.
+                is_down = isinstance(failure, Unreachable) or now - attempted >= SLOW_S
+                if not failure.is_temporary or (is_down and not self._has_served):
+                    raise
+                left_s = began + self.patience_s - now
+                pause_s = retries.pause_s(count, failure.retry_after_s, left_s, self._random)
+                if pause_s is None or not retries.wait(pause_s):
+                    raise
+            count += 1
+
+    def _attempt(self, method: str, path: str, content: bytes | None) -> bytes:
+        try:
+            connection = self._idle.pop()
+        except IndexError:
+            self._connections.append(connection := self._new_connection())
+        try:
+            response, answer = self._exchange(connection, method, path, content)
+        finally:
+            self._idle.append(connection)
+        if response.status not in retries.TEMPORARY_STATUSES:
+            self._has_served = True
+        if not 200 <= response.status < 300:
+            raise self._refusal(response, answer)
+        return answer
+
     def _exchange(
-        self, method: str, path: str, content: bytes | None
+        self, connection: http.client.HTTPConnection, method: str, path: str, content: bytes | None
     ) -> tuple[http.client.HTTPResponse, bytes]:
-        connection = self._connection
         connection.timeout = self.timeout_s
         while True:
             was_open = connection.sock is not None
@@ -246,13 +331,16 @@ class RegistryClient:
                 # A server may close an idle connection at any time.
                 if not (was_open and isinstance(error, ConnectionError | ssl.SSLEOFError)):
                     raise self._unreachable(error) from None
+            except BaseException:
+                connection.close()  # After Ctrl-C, it may be in the middle of a response.
+                raise
 
     def _body(self, response: http.client.HTTPResponse) -> bytes:
         body, deadline = bytearray(), time.monotonic() + self.timeout_s
         while piece := response.read1(1 << 16):
             body += piece
             if len(body) > ANSWER_BYTES_MAX:
-                raise OSError(f"its answer has more than {ANSWER_BYTES_MAX:,} bytes")
+                raise _TooLarge(f"its answer has more than {ANSWER_BYTES_MAX:,} bytes")
             if time.monotonic() > deadline:
                 raise TimeoutError
         return bytes(body)
@@ -281,7 +369,9 @@ class RegistryClient:
             is_plain = self.url.startswith("http:")
             why = "it has not answered in HTTP" + "; it may need https://" * is_plain
         what = f"cannot reach the schema registry at {self.url}"
-        return Unreachable(what, why, hint, EXIT_NOT_RUNNING)
+        failure = Unreachable(what, why, hint, EXIT_NOT_RUNNING)
+        failure.is_temporary = not isinstance(error, _TooLarge | ssl.SSLCertVerificationError)
+        return failure
 
     def _refusal(self, response: http.client.HTTPResponse, answer: bytes) -> Refused:
         status, hint = response.status, ""
@@ -290,13 +380,18 @@ class RegistryClient:
         except (ValueError, RecursionError):
             failure = _Failure(status)
         why = failure.message or f"HTTP status {status}, {response.reason}"
+        header = response.getheader
+        wait_s = retries.retry_after_s(header("Retry-After"), header("Date"), time.time())
         if 300 <= status < 400:
             why = f"it redirects to {response.getheader('Location')}, and no redirect is followed"
         elif status == 401:
             hint = "--registry-user NAME --registry-password-file FILE"
+        elif wait_s:
+            why += f"; it asks for a pause of {wait_s:,.0f} s"
         what = f"the schema registry at {self.url} refuses the request"
         refusal = Refused(what, printable(why[:10_000]), hint, EXIT_UNKNOWN if status == 404 else 1)
         refusal.status, refusal.code = status, failure.error_code
+        refusal.is_temporary, refusal.retry_after_s = status in retries.TEMPORARY_STATUSES, wait_s
         return refusal
 
 

@@ -20,7 +20,7 @@ import msgspec
 
 from kcluster.errors import KclusterError, UsageError
 from kcluster.model import printable
-from kcluster.registry.client import Refused, RegistryClient, Unreachable
+from kcluster.registry.client import Refused, RegistryClient, RequestFailed, Unreachable
 from kcluster.schemas import json_text
 from kcluster.schemas.schema import InvalidValue, Schema
 from kcluster.wire.records import Header
@@ -40,6 +40,12 @@ PAUSE_FACTOR: Final = 20
 """Requests that give no schema may take WAIT_S together. Beyond that, each is followed by a pause
 that is this many times as long, in which records with new ids stay undecoded. So neither random
 bytes nor a registry that does not answer hold up a reader for long."""
+
+PATIENCE_S: Final = 1.5
+"""A reader repeats a request only within this time, which has room for `Retry-After: 1`."""
+
+PAUSE_MAX_S: Final = 60.0
+"""How long `Retry-After` can keep a reader from asking."""
 
 _JSON: Final = msgspec.json.Encoder(decimal_format="number")
 
@@ -101,7 +107,7 @@ class Values:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """With `is_patient`, the registry is asked for each new id, however long that takes.
-        Without it, this shortens the time-out of the client."""
+        Without it, this shortens the time-out and the retries of the client."""
         self._client = client
         self._is_patient = is_patient
         self._clock = clock
@@ -113,7 +119,7 @@ class Values:
         must not keep values from being decoded."""
         self._why_paused = ""
         if not is_patient:
-            client.timeout_s = WAIT_S
+            client.timeout_s, client.patience_s = WAIT_S, PATIENCE_S
 
     def decode(
         self, content: bytes | None, headers: Sequence[Header] = (), *, is_key: bool = False
@@ -170,8 +176,12 @@ class Values:
         elif isinstance(problem, UsageError):
             why = "; ".join(filter(None, (problem.what, problem.why, problem.hint)))
         why = printable(why[:1000])
-        if isinstance(problem, Unreachable):
-            self._ask_at = dict.fromkeys(self._ask_at, now + max(pause_s, 1))
+        if isinstance(problem, RequestFailed) and (
+            problem.is_temporary or isinstance(problem, Unreachable)
+        ):
+            # The failure says nothing about this id, so its entry has expired already.
+            pause_s = max(pause_s, 1, min(problem.retry_after_s, PAUSE_MAX_S))
+            self._ask_at = dict.fromkeys(self._ask_at, now + pause_s)
             self._why_paused = why
             return _Known(why, ENTRY_BYTES, now)
         self._ask_at[is_key] = max(self._ask_at[is_key], now - PAUSE_FACTOR * WAIT_S) + pause_s

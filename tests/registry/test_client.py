@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,13 +21,16 @@ from tests.registry.served import listening, running
 
 
 @contextlib.contextmanager
-def answering(answer: bytes) -> Iterator[RegistryClient]:
-    """A client with a password, whose server sends these bytes for each request."""
+def answering(*answers: bytes | None) -> Iterator[RegistryClient]:
+    """A client with a password, whose server sends these answers in turn, and then the last one
+    for each request. For None, it closes the connection."""
+    turns = itertools.chain(answers, itertools.repeat(answers[-1]))
 
     def talk(connection: socket.socket) -> None:
         with contextlib.suppress(OSError):
-            while connection.recv(1 << 16):
+            while connection.recv(1 << 16) and (answer := next(turns)) is not None:
                 connection.sendall(answer)
+            connection.shutdown(socket.SHUT_RDWR)
 
     with listening(talk) as port, RegistryClient(f"http://al:secret@127.0.0.1:{port}") as client:
         yield client
@@ -87,7 +91,7 @@ def test_a_wrong_answer_is_an_error_that_names_the_cause(
 ) -> None:
     monkeypatch.setattr(module, "ANSWER_BYTES_MAX", 1000)
     with answering(answer) as client, pytest.raises(UsageError, match=why) as raised:
-        client.timeout_s = 30 if answer else 0.05
+        client.timeout_s, client.patience_s = 30 if answer else 0.05, 0
         client.subjects()
     assert "secret" not in raised.value.what + raised.value.why
 
