@@ -36,6 +36,11 @@ class Candidate:
     sorted_text: str
     """The text as karapace stores it, which has lost the order of the keys of JSON."""
 
+    def ensure_flawless(self) -> None:
+        """A schema with a flaw can only be imported, and be found where it is stored already."""
+        if self.schema.flaw:
+            raise InvalidSchema(self.schema.flaw)
+
 
 def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candidate:
     """Parse the schema of a request. Raises InvalidSchema."""
@@ -82,7 +87,8 @@ def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None
 
 def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Version]) -> list[str]:
     """Why the level of its subject does not let a schema follow these versions. Of several versions
-    that it does not fit, the reasons name the newest."""
+    that it does not fit, the reasons name the newest. Raises InvalidSchema for a flaw."""
+    new.ensure_flawless()
     level = subjects.config(new.given.subject).compatibility_level or ""
     if level == "NONE":
         return []
@@ -120,6 +126,8 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
     _ensure_writable(subjects, subject)
     number = versions[-1].version + 1 if versions else 1
     if subjects.mode(subject) == "IMPORT":
+        # Confluent's registry neither validates nor normalizes in this mode
+        # (`AbstractSchemaRegistry.maybeValidateAndNormalizeSchema`).
         added = _imported(subjects, new, number if given.version == NOT_GIVEN else given.version)
     else:
         _ensure_follows(subjects, new, live, number)
@@ -177,8 +185,8 @@ def _imported(subjects: Subjects, new: Candidate, number: int) -> Version:
             raise _forbidden(f"Overwrite new schema with id {given.id} is not permitted.")
         return replace(same, subject=given.subject, version=number, deleted=False)
     # The text stays as the other registry has it, and so does its GUID.
-    is_descriptor = given.type == SchemaType.PROTOBUF and ";" not in given.schema
-    text = new.text if new.is_normalized or is_descriptor else given.schema
+    is_descriptor = given.type == SchemaType.PROTOBUF and not {";", "{"} & set(given.schema)
+    text = new.schema.text if is_descriptor else given.schema
     return replace(given, version=number, schema=text)
 
 

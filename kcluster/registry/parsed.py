@@ -43,10 +43,8 @@ class ParsedSchemas:
         return schema
 
     def new(self, candidate: Version) -> Schema:
-        """The schema of a version that is not stored. Raises as `of` does."""
+        """The schema of a version that is not stored. It may have a flaw. Raises as `of` does."""
         schema, _ = self._with_references(candidate)
-        if schema.flaw:
-            raise InvalidSchema(schema.flaw)
         return schema
 
     def has_text(self, version: Version, text: str, *, normalize: bool) -> bool:

@@ -230,8 +230,9 @@ def _referrers(subjects: Subjects, request: Request) -> object:
 def _look_up(subjects: Subjects, request: Request) -> object:
     versions = subjects.existing(request.subject, deleted=request.flag("deleted"))
     found = changes.find_verbatim(request.schema(), versions)
-    found = found or changes.find(subjects, _candidate(subjects, request), versions)
+    found = found or changes.find(subjects, new := _candidate(subjects, request), versions)
     if found is None:
+        new.ensure_flawless()
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     return _version_fields(subjects, request, found)
 

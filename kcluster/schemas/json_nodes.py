@@ -324,7 +324,7 @@ def _check(node: Node, step: str, value: object, kind: str) -> None:
 def _base_of(document: Document) -> str:
     root = document.root if isinstance(document.root, dict) else {}
     address = root.get("$id") or (root.get("id", "") if document.draft == 4 else "")
-    return _join("", address).partition("#")[0]
+    return _join("", address).partition("#")[0] if isinstance(address, str) else ""
 
 
 def _join(base: str, address: str) -> str:

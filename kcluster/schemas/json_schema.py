@@ -21,7 +21,10 @@ class JsonSchema(Schema):
                 raise InvalidSchema(f"the reference {name!r} has the type {other.type}, not JSON")
             documents[name] = other._document
         self._document: Document = Document(_read(text), documents)
-        self._graph = Graph(self._document)
+        try:
+            self._graph = Graph(self._document)
+        except InvalidSchema as error:  # Values are JSON, so they can be read without the graph.
+            self._graph, self.flaw = Graph(Document(True, {})), str(error)
         self.text = json_text.write(self._document.root)
 
     @classmethod
@@ -35,6 +38,8 @@ class JsonSchema(Schema):
 
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, JsonSchema)
+        if flaw := self.flaw or writer.flaw:
+            return [f"an invalid schema cannot be compared: {flaw}"]
         return incompatibilities(self._graph.root, writer._graph.root)
 
     def decode(self, data: bytes) -> object:
@@ -46,6 +51,8 @@ class JsonSchema(Schema):
             raise InvalidValue(f"the value is not JSON: {error}") from None
 
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        if self.flaw and like is None:  # A value that replaces an earlier one is not validated.
+            raise InvalidValue(f"an invalid schema cannot validate the value: {self.flaw}")
         try:
             text = json_text.write(value)
         except ValueError as error:

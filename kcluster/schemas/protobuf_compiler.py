@@ -12,7 +12,7 @@ import re
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterable, Iterator, MutableSequence
+from collections.abc import Container, Iterable, Iterator, MutableSequence
 from pathlib import Path
 from typing import Final
 
@@ -38,12 +38,22 @@ _TOKEN: Final = re.compile(
     r"""//[^\n]*|/\*.*?(?:\*/|\Z)|(?P<token>"(?:[^"\\\n]|\\.)*+"?|'(?:[^'\\\n]|\\.)*+'?|[\w.]+|\S)""",
     re.DOTALL,
 )
+_SYNTAX_ERROR: Final = re.compile(
+    r"line \d+, column \d+: (Expected|Missing|Reached|Unmatched|Unexpected|Unrecognized syntax"
+    r"|Invalid (control|escape)|Interpreting|End-of-file|Need space|Multiline|String literals)"
+)
+"""How the messages of protoc's tokenizer and parser begin."""
 
 _OUTPUTS_MAX: Final = 128
 _OUTPUT_BYTES_MAX: Final = 16 << 10
 _outputs: dict[bytes, bytes] = {}
 """What protoc wrote lately, by the hash of its input. Each serializer that starts sends the same
 schemas several times."""
+
+
+class Unlinked(InvalidSchema):
+    """A file has a valid syntax, but lacks an import or a definition, or breaks another rule.
+    Confluent's registry only checks the syntax in the mode IMPORT."""
 
 
 class Source:
@@ -83,6 +93,40 @@ class Source:
         if uses_meta and META not in self.imports:  # Confluent's registry needs no import for it
             self.imports.append(META)
             self.for_protoc += f'\nimport "{_PREFIX}{META}";'
+
+
+def without_custom_options(text: str, files: Container[str]) -> str:
+    """The text without its custom options, which have no effect on the encoding, and without the
+    imports that are not among `files`."""
+    matches = [each for each in _TOKEN.finditer(text) if each["token"]]
+    tokens = [each[0] for each in matches]
+
+    def next_of(stops: str, index: int) -> int:
+        """The index of the next of these tokens outside of brackets, or else of the last token."""
+        depth = 0
+        while index < len(tokens) - 1 and (depth or tokens[index] not in stops):
+            depth += (tokens[index] in "[{<") - (tokens[index] in "]}>")
+            index += 1
+        return index
+
+    pieces, copied, index = [], 0, 0
+    while index < len(tokens) - 1:
+        first, word, kept = index, tokens[index], []
+        names = [each for each in tokens[index + 1 : index + 3] if each[0] in "\"'"]
+        if (word, tokens[index + 1]) == ("option", "(") or (
+            word == "import" and names and _unquoted(names[0]) not in files
+        ):
+            index = next_of(";", index)
+        elif word == "[":
+            while index < len(tokens) - 1 and tokens[index] != "]":
+                start, index = index + 1, next_of("],", index + 1)
+                if tokens[start] != "(":
+                    kept.append(text[matches[start].start() : matches[index].start()])
+        if index > first:
+            pieces += [text[copied : matches[first].start()], f"[{','.join(kept)}]" * bool(kept)]
+            copied = matches[index].end()
+        index += 1
+    return "".join(pieces) + text[copied:]
 
 
 def _unquoted(token: str) -> str:
@@ -169,7 +213,8 @@ def _run_protoc(directory: Path) -> None:
     if not error or re.match(r"F\d{4} ", error):
         raise InvalidSchema("protoc crashed on the schema, as it does on very deep options")
     error = re.sub(rf"^{_NAME}: ?|^E\d{{4}} .*?\] |{_PREFIX}", "", error)
-    raise InvalidSchema(re.sub(r"^(\d+):(\d+):", r"line \1, column \2:", error)[:400].strip())
+    error = re.sub(r"^(\d+):(\d+):", r"line \1, column \2:", error)[:400].strip()
+    raise InvalidSchema(error) if _SYNTAX_ERROR.match(error) else Unlinked(error)
 
 
 def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:

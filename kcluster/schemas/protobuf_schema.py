@@ -2,6 +2,8 @@
 
 Both forms become a descriptor, from which the canonical text is printed. That text is compiled
 again, so a schema that is accepted can always be read back from its text.
+
+A text that protoc refuses for another reason than its syntax has a flaw, and stays as it is.
 """
 
 from __future__ import annotations
@@ -21,7 +23,15 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from kcluster.schemas.protobuf_compatibility import Types, incompatibilities
-from kcluster.schemas.protobuf_compiler import META, Source, compiled, import_lists, scope_of
+from kcluster.schemas.protobuf_compiler import (
+    META,
+    Source,
+    Unlinked,
+    compiled,
+    import_lists,
+    scope_of,
+    without_custom_options,
+)
 from kcluster.schemas.protobuf_text import Printer
 from kcluster.schemas.schema import (
     DEPTH_MAX,
@@ -71,6 +81,7 @@ class ProtobufSchema(Schema):
     type = SchemaType.PROTOBUF
 
     _file: FileDescriptorProto
+    _is_compiled = True
 
     def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
         self._references: dict[str, FileDescriptorProto] = {}
@@ -83,6 +94,26 @@ class ProtobufSchema(Schema):
             direct[name] = schema._file
         self._references |= direct
         source = _read(text)
+        try:
+            self._compile(source, text)
+        except Unlinked as error:
+            if not isinstance(source, Source):
+                raise
+            self.text, self.flaw = text, str(error)
+            self._compile_despite_flaw()
+
+    def _compile_despite_flaw(self) -> None:
+        """Most such schemas only lack the files that define their custom options."""
+        text = self.text.removeprefix("\ufeff")
+        source = Source(without_custom_options(text, _BUILT_IN | self._references.keys()))
+        try:
+            self._imported = self._files_for(_imports(source))
+            self._file = compiled(source, self._imported)
+            self._new_pool()  # It has checks of its own, which must not first fail for a value.
+        except Unlinked:
+            self._imported, self._file, self._is_compiled = [], FileDescriptorProto(), False
+
+    def _compile(self, source: Source | FileDescriptorProto, text: str) -> None:
         self._imported = self._files_for(_imports(source))
         try:
             self._file = compiled(source, self._imported)
@@ -116,7 +147,7 @@ class ProtobufSchema(Schema):
             elif name in self._references:
                 found = self._references[name]
             else:
-                raise InvalidSchema(f"the import {name[:200]!r} has no reference of that name")
+                raise Unlinked(f"the import {name[:200]!r} has no reference of that name")
             files[name] = _named(found, name)
             imports += _imports(found)
         order = graphlib.TopologicalSorter({name: _imports(file) for name, file in files.items()})
@@ -143,14 +174,20 @@ class ProtobufSchema(Schema):
         return Printer(self._file, self._imported, self._new_pool(), **how).text()
 
     def normalized(self) -> str:
+        if self.flaw:
+            return self.text
         return self._printed(normalize=True) or self.text  # empty for a proto2 file without content
 
     def serialized(self) -> str:
+        if not self._is_compiled:
+            raise InvalidSchema(self.flaw)
         # Confluent's registry gives every file this name.
         return base64.b64encode(_named(self._file, "default").SerializeToString()).decode()
 
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, ProtobufSchema)
+        if broken := [each for each in (self, writer) if not each._is_compiled]:
+            return [f"an invalid schema cannot be compared: {broken[0].flaw}"]
         ours, theirs = Types(self._file, self._imported), Types(writer._file, writer._imported)
         return list(incompatibilities(ours, theirs))
 
@@ -181,6 +218,8 @@ class ProtobufSchema(Schema):
             raise InvalidValue(f"the value is no {name}: {' '.join(str(error).split())}") from None
 
     def _new_message(self, path: list[int]) -> Message:
+        if not self._is_compiled:
+            raise InvalidValue(f"the schema is invalid: {self.flaw}")
         name, choices = scope_of(self._file), self._file.message_type
         for index in path:
             if index >= len(choices):

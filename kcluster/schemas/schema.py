@@ -47,8 +47,8 @@ class Schema(abc.ABC):
     same if these are equal."""
 
     flaw: str = ""
-    """Why a registry refuses this schema as a new one, although its data can be read. Other
-    registries have stored such schemas."""
+    """Why a registry refuses this schema as a new one, although other registries have stored such
+    schemas. The mode IMPORT takes it, and its data is read where the text allows that."""
 
     @abc.abstractmethod
     def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
