@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import itertools
 import json
+import re
+from collections.abc import Callable
 
 import msgspec
 import pytest
@@ -12,6 +14,7 @@ from kcluster.copying.schemas import SchemaCopy
 from kcluster.errors import UsageError
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, T
 from kcluster.registry.errors import RegistryError
+from kcluster.registry.records import Version, entry_of
 from tests.registry.in_memory import InMemory, answer_to
 from tests.registry.served import record
 
@@ -24,8 +27,12 @@ class Direct(RegistryClient):
         self.store = InMemory()
         self.writes_left = float("inf")
         self.refuses = "no request"
+        self.asked: list[str] = []
+        self.proxy: Callable[[str], str] = lambda line: line
+        """Changes the method and the path of each request."""
 
     def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
+        self.asked.append(f"{method} {path}")
         if method != "GET":
             self.writes_left -= 1
         if self.writes_left < 0:
@@ -33,7 +40,9 @@ class Direct(RegistryClient):
         try:
             if self.refuses in f"{method} {path}":
                 raise RegistryError(40301, "not permitted")
-            answer = answer_to(self.store, f"{method} {path}", msgspec.json.encode(body))
+            answer = answer_to(
+                self.store, self.proxy(f"{method} {path}"), msgspec.json.encode(body)
+            )
         except RegistryError as error:
             refusal = Refused("refused", error.message)
             refusal.status, refusal.code = error.status, error.code
@@ -96,7 +105,7 @@ def test_a_topic_brings_its_subjects_or_else_those_of_record_types(
     target = Direct()
     copy = SchemaCopy(source, target, [topic])
     assert not target.store.log
-    assert ("named after record types" in copy.lines()[-1]) == (topic == "clicks")
+    assert ("named after record types" in "".join(copy.lines())) == (topic == "clicks")
     copy.carry_out()
     assert target.store("GET /subjects?deleted=true") == subjects
 
@@ -167,7 +176,158 @@ def test_a_user_who_may_not_read_everything_is_told_what_is_left_out(source: Dir
     source.refuses, target = "/config", Direct()
     copy = SchemaCopy(source, target, ["orders"])
     copy.carry_out()
-    assert "does not let this user read" in copy.lines()[-1]
+    assert "does not let this user read" in copy.lines()[1]
     assert target.version("orders-value").id == 4
     source.refuses = "/subjects"
     assert "No schema is copied" in SchemaCopy(source, target, None).lines()[-1]
+
+
+def test_an_old_schema_with_a_flaw_is_copied(source: Direct) -> None:
+    old = record("Old") | {"fields": [{"name": "a", "type": "string", "default": None}]}
+    version = Version(subject="old", version=1, id=50, schema=json.dumps(old), deleted=False)
+    source.store.append([entry_of(version)])
+    target = Direct()
+    SchemaCopy(source, target, None).carry_out()
+    assert target.state() == source.state()
+
+
+def following(source: Direct) -> tuple[SchemaCopy, Direct]:
+    """A copy that has been carried out, and its target."""
+    target = Direct()
+    copy = SchemaCopy(source, target, None)
+    copy.carry_out()
+    source.asked.clear()
+    target.asked.clear()
+    return copy, target
+
+
+def capped(route: str, most: int, *, has_offset: bool = True) -> Callable[[str], str]:
+    """A proxy that limits the lists of the paths that match `route`."""
+
+    def proxy(line: str) -> str:
+        if not re.match(rf"GET {route}\?", line):
+            return line
+        return f"{line if has_offset else line.partition('&offset')[0]}&limit={most}"
+
+    return proxy
+
+
+def test_a_round_without_news_takes_four_requests(source: Direct) -> None:
+    for number in range(30):
+        source.add(f"topic-{number}-value", "int")
+    copy, target = following(source)
+    copy.catch_up()
+    assert (len(source.asked), target.asked) == (4, [])
+
+
+@pytest.mark.parametrize(
+    "proxy",
+    [
+        capped("/schemas", 2),
+        capped("/schemas", 7, has_offset=False),  # The source has exactly 7 versions at first.
+        capped("/subjects", 2),
+        capped("/subjects/[^/]+/versions", 1),
+        lambda line: line.replace("GET /schemas?", "GET /absent?"),
+        lambda line: line.replace("GET /schemas?deleted=true", "GET /schemas?"),
+    ],
+)
+def test_no_version_is_missed_where_lists_are_cut_off_or_absent(
+    source: Direct, proxy: Callable[[str], str]
+) -> None:
+    source.proxy = proxy
+    copy, target = following(source)
+    assert target.state() == source.state()
+    for subject, schema in [
+        ("z/address", record("Address")),
+        ("orders-value", "int"),
+        ("zz", "int"),
+    ]:
+        source.add(subject, schema)
+        copy.catch_up()
+        assert target.state() == source.state()
+    source.asked.clear()
+    copy.catch_up()
+    assert len(source.asked) <= 12
+
+
+def test_a_round_can_be_ended_anywhere_and_the_next_one_completes_it(source: Direct) -> None:
+    for checks in itertools.count():
+        target, counter = Direct(), itertools.count()
+        copy = SchemaCopy(source, target, None)
+        copy.catch_up(lambda: next(counter) >= checks)  # noqa: B023
+        assert not target.store.subjects.modes
+        is_complete = next(counter) <= checks
+        copy.catch_up()
+        assert target.state() == source.state()
+        if is_complete:
+            break
+    assert checks > 20
+
+
+def test_the_last_comparison_sees_changed_levels_and_deletions(source: Direct) -> None:
+    copy, target = following(source)
+    source.request("DELETE", "/config/orders-value")
+    source.request("PUT", "/config/orders-key", {"compatibility": "FULL"})
+    source.request("DELETE", "/subjects/shop.Click")
+    for query in ("", "?permanent=true"):
+        source.request("DELETE", f"/subjects/orders-eu-value{query}")
+    copy.catch_up()
+    copy.carry_out()
+    assert [target.level(name) for name in ("orders-key", "orders-value")] == ["FULL", "BACKWARD"]
+    assert "shop.Click" not in target.subjects()
+    assert copy.later_notes() == [
+        "The source no longer shows orders-eu-value. The target keeps it."
+    ]
+
+
+@pytest.mark.parametrize("queries", [[""], ["", "?permanent=true"]])
+def test_a_version_that_the_target_has_lost_is_copied_again(
+    source: Direct, queries: list[str]
+) -> None:
+    copy, target = following(source)
+    for query in queries:
+        target.request("DELETE", f"/subjects/orders-key{query}")
+    copy.carry_out()
+    assert target.state() == source.state()
+
+
+def test_a_subject_that_begins_anew_with_other_ids_is_a_conflict(source: Direct) -> None:
+    copy, _ = following(source)
+    for query in ("", "?permanent=true"):
+        source.request("DELETE", f"/subjects/orders-key{query}")
+    source.add("orders-key", "int")
+    for call in (copy.catch_up, copy.carry_out):
+        with pytest.raises(UsageError, match="the id 8 for version 1 of orders-key"):
+            call()
+
+
+def test_a_right_that_is_lost_after_the_plan_fails_the_copy(source: Direct) -> None:
+    copy, _ = following(source)
+    source.refuses = "/subjects"
+    with pytest.raises(UsageError, match="not all schemas could be copied"):
+        copy.carry_out()
+
+
+def test_a_subject_that_cannot_be_read_is_in_the_plan_or_fails_the_copy(source: Direct) -> None:
+    source.add("a/b", "int")
+    source.proxy = lambda line: re.sub(r"(?<=[ac])%2F", "/", line)
+    copy, target = following(source)
+    assert "a/b is left out" in copy.lines()[-1]
+    source.store("POST /subjects/c%2Fd/versions", {"schema": '"int"'})
+    source.add("e", "int")
+    with pytest.raises(UsageError, match="c/d is left out"):
+        copy.carry_out()
+    assert "e" in target.subjects()
+
+
+def test_a_version_that_the_target_accepts_and_drops_fails_the_copy(source: Direct) -> None:
+    target = Direct()
+    target.proxy = lambda line: line.replace("POST /subjects/orders-key", "POST /subjects/other")
+    target.request("PUT", "/mode", {"mode": "IMPORT"})
+    with pytest.raises(UsageError, match="does not list this version"):
+        SchemaCopy(source, target, None).carry_out()
+
+
+def test_the_plan_says_when_subjects_are_left_out_or_none_is_shown(source: Direct) -> None:
+    assert "use them: shop.Click." in SchemaCopy(source, Direct(), ["orders"]).lines()[-1]
+    assert "has no subject" in SchemaCopy(Direct(), Direct(), None).lines()[-1]
