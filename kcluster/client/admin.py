@@ -48,6 +48,7 @@ class AdminCalls(Runner):
     """The constructor and the methods that Admin and AsyncAdmin share."""
 
     _core: AdminCore
+    _is_read_only = False
 
     @checked
     def __init__(
@@ -66,7 +67,7 @@ class AdminCalls(Runner):
 
         A call without a result after `timeout_ms` raises ApiError."""
         self.timeout_ms = timeout_ms
-        target = Target(where, cluster, security, user)
+        target = Target(where, cluster, security, user, self._is_read_only)
         super().__init__(target, lambda brokers: AdminCore(Exchange(brokers, patience)))
 
     def close(self) -> None:
@@ -129,11 +130,17 @@ class Admin(AdminCalls, BlockingRunner):
         return [each.id for each in self.cluster().brokers]
 
 
+class _ReadOnlyAdmin(Admin):
+    """The client of a read-only `Target`."""
+
+    _is_read_only = True
+
+
 def admin_for(
     to: Target, timeout_ms: int = OPERATION_MS, patience: Patience | None = None
 ) -> Admin:
     """Connect to the cluster of a `Target`. The caller closes the client."""
-    return Admin(
+    return (_ReadOnlyAdmin if to.is_read_only else Admin)(
         to.where,
         cluster=to.cluster,
         user=to.user,

@@ -39,21 +39,29 @@ class Target:
     """As a text, the name of a properties file. It also has the addresses if nothing else does."""
     user: str | None = None
     """A user of a local cluster, whose directory has the password."""
+    is_read_only: bool = False
+    """Whether its clients raise UsageError instead of sending a request that changes something."""
 
     def reach(self) -> Transport:
         """Connect, as the function `reach` does."""
         where, security = self._addresses()
         if security is None or where is None or isinstance(where, Transport):
-            return reach(where, self.cluster)
-        return over_tcp(_joined(where), security)
+            return self._restricted(reach(where, self.cluster))
+        return self._restricted(over_tcp(_joined(where), security))
 
     def begin(self) -> Transport:
         """Do the same for an event loop: return before a TCP connection is open."""
         where, security = self._addresses()
         if where is None or isinstance(where, Transport):
-            return reach(where, self.cluster)
+            return self._restricted(reach(where, self.cluster))
         transport = tcp_transport(_joined(where), security)
         transport.connect()
+        return self._restricted(transport)
+
+    def _restricted(self, transport: Transport) -> Transport:
+        if self.is_read_only:
+            assert isinstance(transport, TcpTransport), "a read-only target has addresses"
+            transport.is_read_only = True
         return transport
 
     def _addresses(self) -> tuple[Where | None, ClientSecurity | None]:

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from kcluster import clock
+from kcluster.client.read_only import refuse_change
 from kcluster.client_core.exchange import Exchange, Outgoing
 from kcluster.client_core.explanation import Explanation
 from kcluster.client_core.negotiation import CORRELATION, Negotiation
@@ -148,6 +149,7 @@ class Driver:
         self._exchange = core.exchange
         self._explanation = Explanation(core.exchange)
         self._transport = transport
+        self._is_read_only = getattr(transport, "is_read_only", False)
         self._shared = transport if isinstance(transport, SharedTransport) else None
         self._negotiation = None if transport.is_ours else Negotiation(on_unsupported)
         self._unanswered: dict[tuple[int, int], Outgoing] = {}
@@ -222,6 +224,8 @@ class Driver:
         negotiation, has_sent = self._negotiation, False
         while self._exchange.outgoing:
             outgoing, self._exchange.outgoing = self._exchange.outgoing, []
+            for each in outgoing if self._is_read_only else ():
+                refuse_change(each.request)
             if negotiation is not None:
                 outgoing = [one for each in outgoing for one in negotiation.admit(each)]
             self._send(outgoing)

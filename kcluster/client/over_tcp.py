@@ -74,6 +74,9 @@ class TcpTransport:
 
     is_ours = False
 
+    is_read_only = False
+    """Whether a `Driver` refuses to send a request that changes something."""
+
     _connection = Connection
     """The class of connections."""
 

@@ -1,0 +1,33 @@
+"""Keeps the clients of a read-only `Target` from sending a request that changes the cluster."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.wire.message import Message
+from kcluster.wire.messages.metadata import MetadataRequest
+
+READING: Final = re.compile(
+    r"Describe\w+|\w+Describe|List\w+"
+    r"|ApiVersions|Fetch|FindCoordinator|Metadata|OffsetFetch|OffsetForLeaderEpoch"
+)
+"""The names of the APIs that change nothing. ShareFetch is not among them, because it acquires and
+acknowledges records (KIP-932)."""
+
+
+def refuse_change(request: Message) -> None:
+    """Raise UsageError unless the request is known to change nothing."""
+    api = type(request).__name__.removesuffix("Request")
+    if not READING.fullmatch(api):
+        why = f"a {api} request could change it"
+    elif (
+        isinstance(request, MetadataRequest)
+        and request.topics
+        and request.allow_auto_topic_creation
+    ):
+        why = "a Metadata request could create a topic"
+    else:
+        return
+    raise UsageError("the connection to this cluster is read-only", why, "kcluster ls", EXIT_USAGE)
