@@ -58,15 +58,19 @@ _login: tuple[str, ...] = ()
 """The options of LOGIN of this command line, with their values."""
 _registry: tuple[str, ...] = ()
 """The options --registry... of this command line, without a sign-in in the URL."""
+_has_file = False
+"""Whether the command has a properties file, from any place."""
 _is_saved = False
 """Whether -c has the saved name of a cluster that kcluster does not run."""
 
 
 def remember(arguments: Sequence[str]) -> None:
-    """Store which cluster the command line names, so that hints name the same one."""
-    global _target, _login, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
+    """Store which cluster the command line names, so that hints name the same one.
+
+    The cluster is a guess for the errors of a command line that Click refuses. `remember_target`
+    replaces it before a command runs."""
+    global _login, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
     _is_saved = False
-    _target = _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster")
     _login = _registry = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
     for place, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
@@ -76,6 +80,16 @@ def remember(arguments: Sequence[str]) -> None:
         elif word.startswith("--registry"):
             words = arguments[place : place + 1 + ("=" not in word)]
             _registry += tuple(map(without_password, words))
+    remember_target(
+        _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster"),
+        has_file=any(word.startswith("--client-config") for word in _login),
+    )
+
+
+def remember_target(target: tuple[str, ...], *, has_file: bool) -> None:
+    """Store the typed -c or -b with its value, and whether the command has a properties file."""
+    global _target, _has_file
+    _target, _has_file = target, has_file
 
 
 def without_password(text: str) -> str:
@@ -102,8 +116,7 @@ def target() -> tuple[str, ...]:
 def is_local() -> bool:
     """Whether this command line names a cluster of this machine. A properties file has the address
     of another one."""
-    has_file = any(word.startswith("--client-config") for word in _login)
-    return not _is_saved and (_target[:1] == ("-c",) or not (_target or has_file))
+    return not _is_saved and (_target[:1] == ("-c",) or not (_target or _has_file))
 
 
 def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:

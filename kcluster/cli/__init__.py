@@ -7,6 +7,8 @@ parameters  declares options and arguments, and reads their values
 options     options that several commands share
 login       how commands with --bootstrap connect and sign in; `registry_login` for --registry
 defaults    option values from config files and environment variables
+precedence  which cluster a command uses when the command line, variables and files name several
+changes     refuses, announces or confirms a change of a cluster that has a saved name
 
 A command is in the file with its name, or in the one that `registry.MODULES` names. These commands
 of groups are in other files:

@@ -154,7 +154,7 @@ def forget(
     """Remove a cluster from the list, and keep its data.
 
     Use it for a cluster that was started with --dir, when its directory has been moved or deleted,
-    and for a name that --save has given.
+    and for a name that --save or --save-read-only has given.
 
     \b
     kcluster forget -c dev
@@ -234,17 +234,29 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     for name in saved_names():
         try:
             if (found := read_saved(name)) is not None:
-                saved[name] = found.bootstrap
+                saved[name] = found
         except UsageError as damaged:
             problems.append(damaged)
     if output_format is Format.JSON:
-        others = [{"name": name, "bootstrap": address} for name, address in saved.items()]
+        others = [
+            {"name": name, "bootstrap": each.bootstrap, "read_only": each.is_read_only}
+            for name, each in saved.items()
+        ]
         output.json({"schema": 1, "clusters": rows, "saved": others})
     elif rows or saved:
         output.table(
             ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"],
             [list(row.values()) for row in rows]
-            + [[name, "saved", None, address, None] for name, address in saved.items()],
+            + [
+                [
+                    name,
+                    "saved, read-only" if each.is_read_only else "saved",
+                    None,
+                    each.bootstrap,
+                    None,
+                ]
+                for name, each in saved.items()
+            ],
             numbers=["BROKERS"],
         )
     else:

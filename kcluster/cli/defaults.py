@@ -4,6 +4,8 @@ The first place that has a value wins:
 
     command line > KCLUSTER_* variables > ./kcluster.toml > the user's config.toml > default
 
+`precedence` applies this order to the options that together choose a cluster.
+
 A config file looks like this:
 
     cluster = "dev"            # for all commands
@@ -37,7 +39,7 @@ OPTIONS = "options"
 """Name of the table with the configs that -X sets."""
 CLUSTER = "cluster"
 
-ONLY_ON_COMMAND_LINE = ("confirm", "fresh")
+ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "yes")
 """Options that delete data. Files and variables cannot set them, so that no data is ever deleted
 because of a forgotten setting."""
 
@@ -121,8 +123,6 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
     found: dict[str, Any] = {}
     pairs: list[str] = []
     for given, (value, file) in values.items():
-        if given == (CLUSTER,) and CLUSTER in known:
-            found.setdefault(CLUSTER, _converted(known[CLUSTER], given, value, file))
         if given[: len(path)] != path:
             continue
         name, *rest = (part.replace("_", "-") for part in given[len(path) :])
@@ -137,7 +137,22 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
             found[known[name].name] = _converted(known[name], given, value, file)
     if pairs:
         found[known[OPTIONS].name] = pairs
+    if (CLUSTER,) in values and CLUSTER in known:
+        value, file = values[CLUSTER,]
+        for_all = _converted(known[CLUSTER], (CLUSTER,), value, file)
+        # The table of a command wins, but that of the user's file not against the project's file.
+        if CLUSTER not in found or values[*path, CLUSTER][1] == user_file() != file:
+            found[CLUSTER] = for_all
     return found
+
+
+def in_file(file: Path, command: str) -> dict[str, str]:
+    """The values that one file has for a command such as "topic delete", by their keys. This
+    includes values that another file overrides."""
+    path, values = tuple(command.split()), dict(_flat(_parsed(file)))
+    found = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
+    found |= {keys[-1]: value for keys, value in values.items() if keys[:-1] == path}
+    return {key.replace("_", "-"): _text(value) for key, value in found.items()}
 
 
 def key_of(param: Any) -> str:

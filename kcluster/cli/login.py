@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import typer
 
@@ -29,11 +29,22 @@ _given_for_registry: dict[str, Any] = {}
 
 
 def _note(param: typer.CallbackParam, value: Any) -> None:
-    _settings.cache_clear()
     given = _given_for_registry if str(param.name).startswith("registry") else _given
     given.pop(str(param.name), None)
     if value:
         given[str(param.name)] = value
+
+
+def forget_files() -> None:
+    """Begin a new command line, which reads its properties files again."""
+    _settings.cache_clear()
+
+
+def address_in(file: str) -> str:
+    """The `bootstrap.servers` of a properties file, or "". May raise UsageError."""
+    from kcluster.client import properties
+
+    return _settings(file).get(properties.BOOTSTRAP, "")
 
 
 def address(context: typer.Context, bootstrap: str | None) -> str | None:
@@ -88,7 +99,18 @@ def target(cluster: str, bootstrap: str | None) -> Target:
     """The brokers at `bootstrap`, or those of `cluster` if that is None, with the given options.
 
     Raises UsageError when these do not go together, or a file cannot be read."""
-    return _target(cluster, bootstrap, _values(cluster))
+    to = _target(cluster, bootstrap, _values(cluster))
+    return _restricted(to, cluster) if command_hints.is_saved() else to
+
+
+def _restricted(to: Target, name: str) -> Target:
+    """The target, which sends no changes if `name` is a read-only name."""
+    from dataclasses import replace
+
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(name)
+    return replace(to, is_read_only=saved is not None and saved.is_read_only)
 
 
 def is_local(bootstrap: str | None) -> bool:
@@ -127,22 +149,41 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
     raise UsageError("no schema registry is named", why, "--registry URL", EXIT_USAGE)
 
 
+class NewName(NamedTuple):
+    """The name under which a cluster is to be saved."""
+
+    name: str
+    is_read_only: bool
+
+
+def new_name(save: str | None, save_read_only: str | None) -> NewName | None:
+    """What --save or --save-read-only asks for. Raises UsageError when both are given."""
+    if save_read_only is None:
+        return None if save is None else NewName(save, is_read_only=False)
+    if save is not None:
+        why = "a command saves one name"
+        raise UsageError("--save cannot be used with --save-read-only", why, "", EXIT_USAGE)
+    return NewName(save_read_only, is_read_only=True)
+
+
 def external(
-    cluster: str, bootstrap: str | None, save_as: str | None, url: str | None = None
+    cluster: str, bootstrap: str | None, new: NewName | None, url: str | None = None
 ) -> tuple[str, Target | None]:
     """For commands that show a local cluster in more detail than any other: what to call the
-    cluster, and its `target` unless it is the local one. `save_as` is the value of --save, and
-    `url` that of --registry."""
+    cluster, and its `target` unless it is the local one. It is saved as `new`. `url` is the value
+    of --registry."""
     if bootstrap is None and command_hints.is_local():
-        if _given or save_as is not None:
-            name = next(iter(_given), "save").replace("_", "-")
+        if _given or new is not None:
+            saving = "save-read-only" if new and new.is_read_only else "save"
+            name = next(iter(_given), saving).replace("_", "-")
             why = "a cluster of this machine has a name, and is shown without a sign-in"
             raise UsageError(f"--{name} needs --bootstrap", why, "-b HOST:PORT", EXIT_USAGE)
         return cluster, None
     to = target(cluster, bootstrap)
-    if save_as is not None:
-        _save(save_as, cluster, to, url)
-    return save_as or (cluster if command_hints.is_saved() else str(to.where).split(",")[0]), to
+    if new is not None:
+        _save(new, cluster, to, url)
+        return new.name, _restricted(to, new.name)
+    return cluster if command_hints.is_saved() else str(to.where).split(",")[0], to
 
 
 def saved_target(name: str) -> Target | None:
@@ -150,7 +191,9 @@ def saved_target(name: str) -> Target | None:
     from kcluster.supervisor_client.saved import read_saved
 
     saved = read_saved(name)
-    return None if saved is None else _target(name, saved.bootstrap, _saved_values(name))
+    if saved is None:
+        return None
+    return _restricted(_target(name, saved.bootstrap, _saved_values(name)), name)
 
 
 def side(
@@ -158,14 +201,16 @@ def side(
 ) -> tuple[Target, RegistryClient | None]:
     """One of the two clusters of `copy`, and its schema registry. `name` is a local name, a saved
     name or addresses; None for the addresses in the properties `file`. `url` is that of a registry,
-    and `option` the one that gives `name`."""
+    and `option` the one that gives `name`. Raises UsageError for a read-only name as the target."""
     from kcluster.client import properties
     from kcluster.client.connect import Target
     from kcluster.registry.client import local_registry
-    from kcluster.supervisor_client.saved import read_saved
+    from kcluster.supervisor_client.saved import read_saved, refuse_read_only
 
     is_address = name is None or ":" in name
     saved = None if is_address else read_saved(str(name))
+    if saved and option != "--from":
+        refuse_read_only(str(name), f"a copy to {name}")
     address = saved.bootstrap if saved else name if is_address else None
     values = _saved_values(str(name)) if saved and not file else {}
     file = file or values.get("client_config")
@@ -177,6 +222,7 @@ def side(
         to = Target(address, None if address else name, properties.security(settings, file))
     else:
         to = _target(str(name), address, values)
+    to = _restricted(to, str(name)) if saved else to
     given = _saved_values(str(name), of_registry=True) if saved else {}
     given = {"registry": url} if url else given
     client = _named_registry(given, file or "")
@@ -194,17 +240,20 @@ def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | Non
     return named(given, own, settings, file)
 
 
-def _save(name: str, cluster: str, to: Target, url: str | None) -> None:
+def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
     """Save the address and the options under a name, if they let us connect."""
-    import msgspec
-
     from kcluster.cli import output
     from kcluster.processes.small_files import replace_file
     from kcluster.supervisor_client import find, saved
 
+    name = new.name
     if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
         why = "it is that of a cluster of this machine, or the default one"
         raise UsageError(f"the name {name} is taken", why, "kcluster ls", EXIT_USAGE)
+    if not new.is_read_only:
+        saved.refuse_read_only(name, "--save", f"kcluster forget -c {name}")
+        if to.is_read_only:
+            saved.refuse_read_only(cluster, "--save", f"--save-read-only {name}")
     to.reach().close()
     values = _values(cluster) | _registry_values(cluster, url)
     if "registry" in values:
@@ -223,8 +272,10 @@ def _save(name: str, cluster: str, to: Target, url: str | None) -> None:
         values[key] = str(path)
     file = find.saved_file(name)
     file.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(file, msgspec.json.encode(saved.SavedCluster(str(to.where), **values)))
-    output.tick(f"-c {name} means the Kafka cluster at {to.where} from now on")
+    values |= {"is_read_only": new.is_read_only, "confirms_deletion": True}
+    replace_file(file, saved.SavedCluster(str(to.where), **values).encoded())
+    limit = "; nothing can be changed through this name" if new.is_read_only else ""
+    output.tick(f"-c {name} means the Kafka cluster at {to.where} from now on{limit}")
 
 
 def _values(cluster: str) -> dict[str, Any]:
@@ -251,12 +302,10 @@ def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
 
 
 def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
-    import msgspec
-
     from kcluster.supervisor_client.saved import read_saved
 
-    values: dict[str, Any] = msgspec.to_builtins(read_saved(name))
-    del values["bootstrap"]
+    saved = read_saved(name)
+    values = {} if saved is None else saved.options()
     return {key: each for key, each in values.items() if key.startswith("registry") == of_registry}
 
 
@@ -317,7 +366,7 @@ def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) ->
     with waiting.shown():
         security = properties.security(_settings(file), str(Path(file)))
     if bootstrap is None and command_hints.target()[:1] != ("-c",):
-        bootstrap = _settings(file).get(properties.BOOTSTRAP) or _local(cluster, file)
+        bootstrap = address_in(file) or _local(cluster, file)
     if bootstrap is None:
         return Target(cluster=cluster, security=security)
     return Target(bootstrap, security=security)

@@ -178,7 +178,8 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
 
 def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
     """Arguments for click with the option values from config files and environment variables."""
-    if not {"-h", "--help"}.isdisjoint(arguments):
+    options = arguments[: arguments.index("--")] if "--" in arguments else arguments
+    if not {"-h", "--help"}.isdisjoint(options):
         return {}  # help needs no values, and would list an environment variable for each option
     from kcluster.cli import defaults
 

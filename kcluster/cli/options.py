@@ -44,6 +44,11 @@ SaveAs = Annotated[
     shared("--save NAME", "Remember the address and how to sign in, so that -c NAME means them."),
 ]
 
+SaveReadOnlyAs = Annotated[
+    str | None,
+    shared("--save-read-only NAME", "Like --save, but nothing can be changed through this name."),
+]
+
 DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]
 
 Throttle = Annotated[

@@ -22,7 +22,7 @@ import enum
 import functools
 import inspect
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from pathlib import Path
 from types import EllipsisType, UnionType
 from typing import Annotated, Any, Final, NamedTuple, TypeVar
@@ -128,8 +128,9 @@ def choices(param: Any) -> list[str]:
 
 
 Additions = Mapping[str, Callable[..., None]]
-"""Functions whose options several commands have: those with the parameter of this name, or all
-commands for the name "". The values of the options go to their callbacks alone."""
+"""Functions whose options several commands have: those with the parameter of this name, the command
+of this name, such as "topic delete", or all commands for the name "". The values of the options go
+to their callbacks alone."""
 
 
 def make(app: typer.Typer, additions: Additions) -> Any:
@@ -139,6 +140,51 @@ def make(app: typer.Typer, additions: Additions) -> Any:
     return command
 
 
+def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """All commands below a group, each with its name, such as "topic delete"."""
+    if not hasattr(command, "commands"):
+        yield path, command
+    for name, below in getattr(command, "commands", {}).items():
+        yield from commands_in(below, f"{path} {name}".lstrip())
+
+
+def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]) -> None:
+    """Let `choose` name the options that keep their default although a file or variable sets them.
+
+    It is called once, before any value is read, with the context and the values of those options
+    whose source is the command line.
+    """
+    options = [param for param in command.params if param.param_type_name == "option"]
+    consumers = {param.name: param.consume_value for param in options}
+
+    def consume(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
+        key = "kcluster.overruled"
+        if key not in context.meta:
+            found = {name: each(context, parsed) for name, each in consumers.items()}
+            context.meta[key] = choose(
+                context,
+                {name: value for name, (value, its) in found.items() if its.name == "COMMANDLINE"},
+            )
+        value, source = consumers[param.name](context, parsed)
+        if param.name in context.meta[key]:
+            return param.default, type(source).DEFAULT
+        return value, source
+
+    for param in options:
+        param.consume_value = functools.partial(consume, param)
+
+
+def precede(command: Any, step: Callable[[Any], None]) -> None:
+    """Call `step` with the context when all values are read, before the command runs."""
+    run = command.invoke
+
+    def invoke(context: Any) -> Any:
+        step(context)
+        return run(context)
+
+    command.invoke = invoke
+
+
 def _options(function: Callable[..., None]) -> list[Any]:
     app = typer.Typer(add_completion=False)
     app.command()(function)
@@ -146,17 +192,19 @@ def _options(function: Callable[..., None]) -> list[Any]:
     return found
 
 
-def _prepare(command: Any, additions: list[tuple[str, Callable[..., None], list[Any]]]) -> None:
+def _prepare(
+    command: Any, additions: list[tuple[str, Callable[..., None], list[Any]]], path: str = ""
+) -> None:
     command.get_help_option = functools.partial(_help_option, command.get_help_option)
     if hasattr(command, "commands"):
-        for below in command.commands.values():
-            _prepare(below, additions)
+        for name, below in command.commands.items():
+            _prepare(below, additions, f"{path} {name}".lstrip())
         return
     function = inspect.unwrap(command.callback)
     for param in command.params:
         param.process_value = Reader(param, function)
         _show(param)
-    names = {"", *(param.name for param in command.params)}
+    names = {"", path, *(param.name for param in command.params)}
     for name, declaring, options in additions:
         for param in map(copy.copy, options if name in names else ()):
             param.expose_value = False

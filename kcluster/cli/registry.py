@@ -7,11 +7,12 @@ Each module has a Typer `app`. When the app has a name, its commands form a grou
 from __future__ import annotations
 
 import importlib
+from functools import partial
 from typing import Any, Final
 
 import typer
 
-from kcluster.cli import login, output, parameters
+from kcluster.cli import changes, login, output, parameters, precedence
 from kcluster.cli.parameters import flag
 from kcluster.command_hints import COMMANDS
 
@@ -32,6 +33,7 @@ def commands(name: str = "") -> Any:
     modules takes long. It has all commands when there is none of that name.
 
     All commands also have the option --quiet, and those that take addresses the options of `login`.
+    Before a command runs, `precedence` chooses its cluster, and `changes` may refuse it.
     """
     app = typer.Typer(
         name="kcluster",
@@ -46,8 +48,22 @@ def commands(name: str = "") -> Any:
     wanted = [name] if name in COMMANDS else COMMANDS
     for module in dict.fromkeys(MODULES.get(each, each) for each in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.{module}").app)
-    additions = {"bootstrap": login.options, "second": login.options}
-    return parameters.make(app, {**additions, "registry": login.registry_options, "": _common})
+    additions: parameters.Additions = {
+        **dict.fromkeys(changes.QUESTIONS, changes.options),
+        **dict.fromkeys(("bootstrap", "second"), login.options),
+        "registry": login.registry_options,
+        "": _common,
+    }
+    root = parameters.make(app, additions)
+    for path, command in parameters.commands_in(root):
+        parameters.overrule(command, partial(precedence.overruled, path))
+        parameters.precede(command, partial(_before, path))
+    return root
+
+
+def _before(command: str, context: Any) -> None:
+    precedence.explain(context)
+    changes.check(command, context)
 
 
 def _choose_quiet(value: bool) -> None:

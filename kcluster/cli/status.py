@@ -17,6 +17,7 @@ from kcluster.cli.options import (
     Format,
     OutputFormat,
     SaveAs,
+    SaveReadOnlyAs,
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
@@ -56,6 +57,7 @@ def status(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     save: SaveAs = None,
+    save_read_only: SaveReadOnlyAs = None,
     output_format: OutputFormat = Format.TABLE,
     watch: bool = flag("-w, --watch", "Update the output until Ctrl-C."),
     wait_healthy: bool = flag("--wait-healthy", "Wait until the cluster has no problem."),
@@ -75,7 +77,7 @@ def status(
     kcluster status --wait-healthy --timeout 1m
     """
     timeout_s = None if timeout is None else milliseconds(timeout) / 1000
-    cluster, external = login.external(cluster, bootstrap, save)
+    cluster, external = login.external(cluster, bootstrap, login.new_name(save, save_read_only))
     if watch:
         _watch(cluster, external, output_format)
     with _asking(cluster, external) as ask:

@@ -18,6 +18,7 @@ from kcluster.cli.options import (
     Decodes,
     RegistryUrl,
     SaveAs,
+    SaveReadOnlyAs,
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
@@ -47,6 +48,7 @@ def top(
     registry: RegistryUrl = None,
     decode: Decodes = True,
     save: SaveAs = None,
+    save_read_only: SaveReadOnlyAs = None,
     read_only: bool = flag("--read-only", "Disable the keys that change the cluster."),
     allow_changes: bool = flag(
         "--allow-changes", "With --bootstrap, enable the keys that change topics and groups."
@@ -73,7 +75,7 @@ def top(
     \b
     kcluster top --read-only
     kcluster top --web
-    kcluster top --bootstrap kafka.example.com:9092 --save prod
+    kcluster top --bootstrap kafka.example.com:9092 --save-read-only prod
     """
     interval_ms = milliseconds(refresh)
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
@@ -82,11 +84,12 @@ def top(
         )
     if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
         raise UsageError("--host and --port need --web", "", "kcluster top --web", 2)
-    if read_only and allow_changes:
+    if allow_changes and (read_only or save_read_only is not None):
+        other = "--read-only" if read_only else "--save-read-only"
         why = "the one disables the keys that the other enables"
-        raise UsageError("--read-only cannot be used with --allow-changes", why, "", 2)
-    name = cluster
-    cluster, external = login.external(name, bootstrap, None if IS_TAB else save, registry)
+        raise UsageError(f"{other} cannot be used with --allow-changes", why, "", 2)
+    name, new = cluster, login.new_name(save, save_read_only)
+    cluster, external = login.external(name, bootstrap, None if IS_TAB else new, registry)
     problem = "" if web or IS_TAB else no_screen_because()
     if problem:
         raise UsageError(

@@ -2,18 +2,24 @@
 
 Each is a file in the data home, since a name means either such a cluster or a local one. The file
 has the addresses, and the names of the files with passwords and certificates, but no secret.
+
+The file of a read-only name has all this inside the key `read_only`. Releases that do not know such
+names would ignore a flag and change the cluster; this way they find no address, and refuse it.
 """
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
-from kcluster.errors import UsageError
+from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.supervisor_client.find import data_home, is_name, is_saved, saved_file
 
 
 class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The fields have the values of the options with their names. Paths are absolute."""
+    """The fields up to `registry_password_file` have the values of the options with their names.
+    Paths are absolute."""
 
     bootstrap: str
     tls: bool = False
@@ -25,6 +31,24 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
     registry_ca: str = ""
     registry_user: str = ""
     registry_password_file: str = ""
+    is_read_only: bool = False
+    """Whether nothing can be changed through this name."""
+    confirms_deletion: bool = False
+    """Whether a command asks on a terminal before it deletes. False in files of older releases."""
+
+    def options(self) -> dict[str, Any]:
+        """The options that are set, without the address."""
+        values: dict[str, Any] = msgspec.to_builtins(self)
+        others = ("bootstrap", "is_read_only", "confirms_deletion")
+        return {name: value for name, value in values.items() if name not in others}
+
+    def encoded(self) -> bytes:
+        """The content of its file."""
+        return msgspec.json.encode(_ReadOnly(self) if self.is_read_only else self)
+
+
+class _ReadOnly(msgspec.Struct, frozen=True):
+    read_only: SavedCluster | None = None
 
 
 def read_saved(name: str) -> SavedCluster | None:
@@ -33,9 +57,19 @@ def read_saved(name: str) -> SavedCluster | None:
         return None
     path = saved_file(name)
     try:
-        return msgspec.json.decode(path.read_bytes(), type=SavedCluster)
+        content = path.read_bytes()
+        if (inner := msgspec.json.decode(content, type=_ReadOnly).read_only) is not None:
+            return msgspec.structs.replace(inner, is_read_only=True)
+        return msgspec.json.decode(content, type=SavedCluster)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
         raise UsageError(f"cannot read {path}", str(error), f"kcluster forget -c {name}") from None
+
+
+def refuse_read_only(name: str, what: str, hint: str = "kcluster ls") -> None:
+    """Raise UsageError for a read-only name. `what` names the command or option that is refused."""
+    if (saved := read_saved(name)) is not None and saved.is_read_only:
+        why = f"it was saved with --save-read-only, for the cluster at {saved.bootstrap}"
+        raise UsageError(f"{what} is refused: the name {name} is read-only", why, hint, EXIT_USAGE)
 
 
 def saved_names() -> list[str]:

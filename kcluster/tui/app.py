@@ -217,7 +217,9 @@ class Top(App[str]):
             def show() -> None:
                 if problem:
                     view.add_event(command(view.next_seq(), f"failed: {problem}", action.broker))
-                view.show_note(problem or result or action.done, "bad" if problem else "good")
+                text = problem or result or action.done
+                text = f"{view.name}: {text}" if view.is_external else text
+                view.show_note(text, "bad" if problem else "good")
 
             self.do_soon(show)
 

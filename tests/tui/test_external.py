@@ -24,6 +24,7 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.observe.watch import Update
 from kcluster.tui import topic_actions
+from kcluster.tui.actions import Action
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.client_actions import command_line
 from kcluster.tui.lines import plain, width_of
@@ -184,3 +185,11 @@ def test_clients_also_try_brokers_that_answer_and_learn_all_addresses(
 def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() -> None:
     assert topic_actions._deletes_more({}, {"retention.ms": "1"})
     assert not topic_actions._deletes_more({}, {"max.message.bytes": "1"})
+
+
+def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    app = top()
+    monkeypatch.setattr("kcluster.tui.app.carry_out", lambda _, ended: ended("", ""))
+    monkeypatch.setattr(app, "do_soon", lambda show: show())
+    app.do(Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock()))
+    assert "prod: topic a deleted" in shown(app, (80, 24))
