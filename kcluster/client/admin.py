@@ -29,6 +29,12 @@ from kcluster.wire.message import Message
 GROUPS_MS: Final = 10_000
 """Timeout of commands that describe groups: how long a group may be without a coordinator."""
 
+QUOTA_MS: Final = 600_000
+"""How long an operation of a command may wait for a quota (KIP-599). A quota of 1 partition in a
+second asks for about this time after a topic with 600 partitions."""
+
+FOR_COMMANDS: Final = Patience(quota_ms=QUOTA_MS)
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -65,7 +71,8 @@ class AdminCalls(Runner):
         with the name `cluster`; there, `user` can be one of its users. `security` has the settings
         for TLS and the sign-in at any other cluster, or is the name of a properties file.
 
-        A call without a result after `timeout_ms` raises ApiError."""
+        A call without a result after `timeout_ms` raises ApiError. `Patience.quota_ms` allows
+        more time for a cluster that throttles changes of topics."""
         self.timeout_ms = timeout_ms
         target = Target(where, cluster, security, user, self._is_read_only)
         super().__init__(target, lambda brokers: AdminCore(Exchange(brokers, patience)))
@@ -122,7 +129,10 @@ class Admin(AdminCalls, BlockingRunner):
 
     @checked
     def ask(self, request: Message, broker: int | None = None, version: int | None = None) -> Any:
-        """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
+        """Send a request of Kafka's protocol, and return the response. `broker`: None for any.
+
+        The response may have any error. `operations.settled` repeats a request after retriable
+        ones."""
         return self.do(ops.answered(ANY if broker is None else broker, request, version))
 
     def ids(self) -> list[int]:
@@ -137,7 +147,7 @@ class _ReadOnlyAdmin(Admin):
 
 
 def admin_for(
-    to: Target, timeout_ms: int = OPERATION_MS, patience: Patience | None = None
+    to: Target, timeout_ms: int = OPERATION_MS, patience: Patience = FOR_COMMANDS
 ) -> Admin:
     """Connect to the cluster of a `Target`. The caller closes the client."""
     return (_ReadOnlyAdmin if to.is_read_only else Admin)(

@@ -5,7 +5,8 @@
 An operation is a generator (see `operations.py`, `group_operations.py` and
 `transaction_operations.py`). It yields requests (`Ask`) and pauses (`Pause`), and returns its
 result. It repeats requests that fail for a reason that may be temporary, until the operation's
-deadline ends it with REQUEST_TIMED_OUT.
+deadline ends it with REQUEST_TIMED_OUT. Pauses for a quota put off the deadline, by at most
+`Patience.quota_ms` in all.
 """
 
 from __future__ import annotations
@@ -59,6 +60,9 @@ class Pause:
     """None for `Patience.backoff_ms`."""
     why: str = ""
     """What the operation waits for, as a sentence."""
+    is_for_quota: bool = False
+    """A broker has asked for this pause. If it would outlast the deadline, the operation times out
+    at once."""
 
 
 Step = Ask | Pause | list[Ask]
@@ -73,6 +77,8 @@ class Running(Generic[T]):
 
     operation: Operation[T]
     deadline_ms: int
+    quota_ms: int = 0
+    """By how much pauses for a quota can still put off the deadline."""
     is_done: bool = False
     result: T | None = None
     error: BaseException | None = None
@@ -94,7 +100,7 @@ class AdminCore:
     def start(
         self, operation: Operation[T], now_ms: int, timeout_ms: int = OPERATION_MS
     ) -> Running[T]:
-        running = Running(operation, now_ms + timeout_ms)
+        running = Running(operation, now_ms + timeout_ms, self.exchange.patience.quota_ms)
         self._running.append(running)
         self._advance(running, None, now_ms)
         return running
@@ -130,15 +136,7 @@ class AdminCore:
         running.step += 1
         match step:
             case Pause():
-                self.exchange.waits.note(OPERATION, now_ms, why=step.why)
-                pause_ms = self.exchange.patience.backoff_ms if step.ms is None else step.ms
-                number = running.step
-
-                def go_on(now_ms: int) -> None:
-                    if not running.is_done and running.step == number:
-                        self._advance(running, None, now_ms)
-
-                self.exchange.later(now_ms + pause_ms, go_on)
+                self._pause(running, step, now_ms)
             case Ask():
                 running.answers, running.missing = [None], 1
                 self._ask(running, 0, step, now_ms, is_one=True)
@@ -148,6 +146,25 @@ class AdminCore:
                     self._ask(running, index, ask, now_ms, is_one=False)
                 if not step:
                     self._advance(running, [], now_ms)
+
+    def _pause(self, running: Running[Any], pause: Pause, now_ms: int) -> None:
+        pause_ms = self.exchange.patience.backoff_ms if pause.ms is None else pause.ms
+        number = running.step
+        self.exchange.waits.note(OPERATION, now_ms, why=pause.why)
+        if pause.is_for_quota:
+            granted_ms = min(pause_ms, running.quota_ms)
+            running.quota_ms -= granted_ms
+            running.deadline_ms += granted_ms
+            if now_ms + pause_ms >= running.deadline_ms:
+                self._throw(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, pause.why))
+                return
+            self.exchange.waits.extend(OPERATION, now_ms + pause_ms)
+
+        def go_on(now_ms: int) -> None:
+            if not running.is_done and running.step == number:
+                self._advance(running, None, now_ms)
+
+        self.exchange.later(now_ms + pause_ms, go_on)
 
     def _ask(
         self, running: Running[Any], index: int, ask: Ask, now_ms: int, *, is_one: bool

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kcluster.client_core.exchange import Exchange, second_connection
+from kcluster.client_core.exchange import TRANSIENT, Exchange, second_connection
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
@@ -35,13 +35,7 @@ TOPICS: Final = {GROUP: "__consumer_offsets", TRANSACTION: "__transaction_state"
 ELSEWHERE: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE})
 """Errors after which the coordinator is looked up again."""
 
-NOT_YET: Final = ELSEWHERE | {
-    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-    ErrorCode.REQUEST_TIMED_OUT,
-    ErrorCode.NOT_ENOUGH_REPLICAS,
-    ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-    ErrorCode.UNSTABLE_OFFSET_COMMIT,
-}
+NOT_YET: Final = TRANSIENT
 """Errors of a coordinator that may be temporary."""
 
 

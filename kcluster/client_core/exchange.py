@@ -27,7 +27,7 @@ from kcluster.client_core.pending_requests import (
     second_connection,
 )
 from kcluster.client_core.topic_view import Leader, TopicView
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
@@ -50,6 +50,8 @@ NOT_THE_LEADER: Final = frozenset(
         ErrorCode.LEADER_NOT_AVAILABLE,
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
         ErrorCode.UNKNOWN_TOPIC_ID,
+        ErrorCode.INCONSISTENT_TOPIC_ID,
+        ErrorCode.LISTENER_NOT_FOUND,
         ErrorCode.FENCED_LEADER_EPOCH,
         ErrorCode.UNKNOWN_LEADER_EPOCH,
         ErrorCode.REPLICA_NOT_AVAILABLE,
@@ -59,18 +61,12 @@ NOT_THE_LEADER: Final = frozenset(
 )
 """Errors after which a request is repeated at the partition's new leader, once that is known."""
 
-ASK_AGAIN: Final = NOT_THE_LEADER | {
-    ErrorCode.NOT_ENOUGH_REPLICAS,
-    ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-    ErrorCode.REQUEST_TIMED_OUT,
-    ErrorCode.OFFSET_NOT_AVAILABLE,
-    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-    ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.NOT_COORDINATOR,
-    ErrorCode.CONCURRENT_TRANSACTIONS,
-    ErrorCode.CORRUPT_MESSAGE,
-}
-"""Errors after which a request is repeated, because the cause may be temporary."""
+ASK_AGAIN: Final = RETRIABLE
+"""Errors after which a request about a partition is repeated. Its topic may be so new that the
+broker does not know it yet, so Metadata decides whether it is missing."""
+
+TRANSIENT: Final = RETRIABLE - {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID}
+"""Errors after which any other request is repeated. A missing topic is reported at once."""
 
 
 CLUSTER: Final = "the cluster"

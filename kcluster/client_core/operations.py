@@ -1,7 +1,7 @@
 """The operations of Admin on the cluster, topics, configs and offsets. Each is a generator.
 
 Requests go to any broker, which forwards those for the controller (KIP-500). Requests about a
-partition go to its leader. They are repeated while the refusal may be temporary.
+partition go to its leader. They are repeated after retriable errors (see `repetition.py`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from typing import Any, Final
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.consumer_settings import isolation_number
-from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION
+from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
+from kcluster.client_core.repetition import Repetition
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition, by_topic, topic_id_text
 from kcluster.wire.message import Message
@@ -67,22 +68,43 @@ def answered(
             yield Ask(ANY, request_for_brokers, METADATA_VERSION)
 
 
+def settled(
+    broker: int,
+    request: Message,
+    codes: Callable[[Any], Iterable[int]],
+    timeout_ms: int | None = None,
+) -> Operation[Any]:
+    """Send a request to this broker, or to any (ANY), and repeat it after retriable errors. `codes`
+    returns the error codes of a response.
+
+    When the operation times out, this returns the last response, whose errors say why. In a request
+    that changes several topics, some may have been changed by then."""
+    attempts, receiver, is_in_flight = Repetition(request, codes), broker, False
+    try:
+        while True:
+            is_in_flight = True
+            response = yield from answered(receiver, attempts.request, timeout_ms=timeout_ms)
+            is_in_flight = False
+            if (pause := attempts.after(response)) is None:
+                return attempts.response
+            yield pause
+            if broker == ANY and ErrorCode.NOT_CONTROLLER in attempts.errors:
+                cluster = yield from described([])
+                receiver = cluster.controller_id if cluster.controller_id >= 0 else ANY
+    except ApiError:
+        if attempts.response is None:
+            raise
+        return attempts.given_up(is_in_flight=is_in_flight)
+
+
 def ordered(
     request: Message, codes: Callable[[Any], Iterable[int]], timeout_ms: int = ORDER_MS
 ) -> Operation[Any]:
-    """Send a request that only the controller can handle. `codes` returns the error codes of a
-    response.
+    """Send a request that only the controller can handle, as `settled` does.
 
     Most brokers forward such a request. One that answers NOT_CONTROLLER does not; the request then
     goes to the controller that Metadata names."""
-    broker = ANY
-    while True:
-        response = yield from answered(broker, request, timeout_ms=timeout_ms + 5_000)
-        if ErrorCode.NOT_CONTROLLER not in codes(response):
-            return response
-        yield Pause(why="the cluster has no controller at the moment")
-        cluster = yield from described([])
-        broker = cluster.controller_id if cluster.controller_id >= 0 else ANY
+    return settled(ANY, request, codes, timeout_ms + 5_000)
 
 
 def refuse(code: int, message: str | None = None, about: str = "") -> None:
@@ -137,7 +159,7 @@ def topics(names: Sequence[str] | None = None, *, internal: bool = False) -> Ope
 
     Raises ApiError when one of `names` does not exist. `internal` includes internal topics such as
     `__consumer_offsets` when `names` is None."""
-    response = yield from described(names)
+    response = yield from _described_in_full(names)
     found = []
     for topic in sorted(response.topics, key=lambda each: each.name or ""):
         if names is not None:
@@ -170,6 +192,18 @@ def described(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
     wanted = None if names is None else [m.MetadataRequestTopic(name=name) for name in names]
     request = m.MetadataRequest(topics=wanted, allow_auto_topic_creation=False)
     return (yield from answered(ANY, request, METADATA_VERSION))  # type: ignore[no-any-return]
+
+
+def _described_in_full(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
+    """Like `described`, but waits for topics with a transient error, such as new ones."""
+    with Reason() as reason:
+        while True:
+            response = yield from described(names)
+            topic = next((each for each in response.topics if each.error_code in TRANSIENT), None)
+            if topic is None:
+                return response
+            code = ErrorCode(topic.error_code)
+            yield from reason.wait(code, f"topic {topic.name}: {code.name}")
 
 
 def _no_topic(topic: m.MetadataResponseTopic) -> str | None:
@@ -279,9 +313,10 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
     resource = dc.DescribeConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configuration_keys=None
     )
-    response = yield from answered(
+    response = yield from settled(
         _broker_for_configs(kind, name),
         dc.DescribeConfigsRequest(resources=[resource], include_documentation=True),
+        lambda response: [each.error_code for each in response.results],
     )
     [result] = response.results
     refuse(result.error_code, result.error_message)
@@ -317,13 +352,13 @@ def alter_configs(
     resource = ac.AlterConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configs=altered
     )
-    request = ac.IncrementalAlterConfigsRequest(resources=[resource])
-    if kind == "broker" and name:
-        response = yield from answered(int(name), request)
-    else:
-        response = yield from ordered(
-            request, lambda response: [each.error_code for each in response.responses]
-        )
+    broker = _broker_for_configs(kind, name)
+    response = yield from settled(
+        broker,
+        ac.IncrementalAlterConfigsRequest(resources=[resource]),
+        lambda response: [each.error_code for each in response.responses],
+        ORDER_MS + 5_000 if broker == ANY else None,
+    )
     [result] = response.responses
     refuse(result.error_code, result.error_message)
 
@@ -463,10 +498,9 @@ def _parts(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
 
 def _leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
     """The leader of each of these partitions. Raises ApiError when one does not exist."""
-    response = yield from described(sorted({tp.topic for tp in partitions}))
+    response = yield from _described_in_full(sorted({tp.topic for tp in partitions}))
     for topic in response.topics:
-        if topic.error_code not in (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE):
-            refuse(topic.error_code, _no_topic(topic))
+        refuse(topic.error_code, _no_topic(topic))
     leaders = leaders_in(response)
     for tp in partitions:
         if tp not in leaders:

@@ -57,6 +57,9 @@ class Patience:
     (`metadata.max.age.ms`)."""
     pattern_ms: int = 3_000
     """How often a consumer with a pattern lists all topics, to find new and deleted ones."""
+    quota_ms: int = 0
+    """An operation of an admin client may wait this long for a quota (KIP-599) in addition to its
+    timeout."""
 
     def pause_ms(self, waited_ms: int) -> int:
         """The pause before a request is repeated that has been refused for `waited_ms`.

@@ -30,7 +30,6 @@ from kcluster.client_core.member import MembershipSettings, State
 from kcluster.client_core.share_membership import ShareMembership
 from kcluster.client_core.share_records import END, Acknowledged, Acquired, AcquiredBatches
 from kcluster.client_core.share_session import (
-    SESSION_ERRORS,
     Answers,
     SharePartition,
     ShareSession,
@@ -50,9 +49,8 @@ TURN_MS: Final = 50
 
 INT32_MAX: Final = 0x7FFFFFFF
 
-TEMPORARY: Final = (ASK_AGAIN - {ErrorCode.CORRUPT_MESSAGE}) | SESSION_ERRORS | {
-    ErrorCode.NONE, ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.INCONSISTENT_TOPIC_ID,
-    ErrorCode.FENCED_STATE_EPOCH,
+TEMPORARY: Final = (ASK_AGAIN - {ErrorCode.CORRUPT_MESSAGE}) | {
+    ErrorCode.NONE, ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.FENCED_STATE_EPOCH,
 }  # fmt: skip
 """Errors of a fetch that are not reported in `problems`. NONE stands for a missing response."""
 

@@ -6,7 +6,7 @@ share group in a partition takes the place of a committed offset.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from kcluster.client_core import results as r
@@ -18,6 +18,7 @@ from kcluster.client_core.coordinator_operations import (
     at_coordinator,
     in_parts,
 )
+from kcluster.client_core.exchange import NOT_THE_LEADER
 from kcluster.client_core.operations import refuse
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicPartition, by_topic
@@ -83,9 +84,10 @@ def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
 
 
 def _code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
-    """The error of the group, or that of a partition whose share coordinator is not ready."""
-    codes = (each.error_code for topic in group.topics for each in topic.partitions)
-    return group.error_code or next((code for code in codes if code in NOT_YET), 0)
+    """The error of the group, or that of a partition whose share coordinator is not ready. A
+    partition without a leader does not hold up the others."""
+    codes = {each.error_code for topic in group.topics for each in topic.partitions}
+    return group.error_code or min(codes & (NOT_YET - NOT_THE_LEADER), default=0)
 
 
 def _starts(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
@@ -117,7 +119,12 @@ def alter(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
             for topic, indexes in by_topic(offsets).items()
         ],
     )
-    response = yield from _change(group, request)
+
+    def code_of(response: ao.AlterShareGroupOffsetsResponse) -> int:
+        codes = {each.error_code for topic in response.responses for each in topic.partitions}
+        return response.error_code or min(codes & NOT_YET, default=0)
+
+    response = yield from _change(group, request, code_of)
     for topic in response.responses:
         for each in topic.partitions:
             tp = TopicPartition(topic.topic_name, each.partition_index)
@@ -140,12 +147,13 @@ def delete(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
         group_id=group,
         topics=[do.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics],
     )
-    response = yield from _change(group, request)
+    # The errors of single topics are final: a second request would fail for those that are deleted.
+    response = yield from _change(group, request, lambda each: each.error_code)
     for topic in response.responses:
         refuse(topic.error_code, topic.error_message, f"topic {topic.topic_name}")
 
 
-def _change(group: str, request: Message) -> Operation[Any]:
-    response, _ = yield from at_coordinator(GROUPS, group, request, lambda each: each.error_code)
+def _change(group: str, request: Message, code_of: Callable[[Any], int]) -> Operation[Any]:
+    response, _ = yield from at_coordinator(GROUPS, group, request, code_of)
     refuse(response.error_code, response.error_message, f"group {group}")
     return response

@@ -12,9 +12,7 @@ from __future__ import annotations
 import enum
 from typing import Final
 
-from kcluster.client_core.coordination import NOT_YET
-from kcluster.client_core.exchange import ASK_AGAIN
-from kcluster.errors import ErrorCode
+from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.wire.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kcluster.wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -29,8 +27,6 @@ class Then(enum.Enum):
     ABORT = "abort"
     STOP = "stop"
 
-
-RETRIED: Final = ASK_AGAIN | NOT_YET
 
 FENCED: Final = frozenset({ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH})
 
@@ -94,7 +90,7 @@ MESSAGE_TOO_LARGE, the same records would be refused again."""
 
 def after(request: type[Message], code: ErrorCode) -> Then:
     """What to do when this request was refused with `code`."""
-    if code in RETRIED:
+    if code in RETRIABLE:
         return Then.RETRY
     if request in STOPPED_BY:
         return Then.STOP if code in STOPPED_BY[request] else Then.ABORT

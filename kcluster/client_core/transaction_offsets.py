@@ -15,8 +15,7 @@ from dataclasses import dataclass
 from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import ProducerId
-from kcluster.client_core.transaction_errors import RETRIED
-from kcluster.errors import ErrorCode
+from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
@@ -140,7 +139,7 @@ class TransactionOffsets:
             for topic in response.topics
             for partition in topic.partitions
         } - {ErrorCode.NONE}
-        if codes and codes <= RETRIED:
+        if codes and codes <= RETRIABLE:
             waited_ms = 0
             for code in codes:
                 waited_ms = self._exchange.waits.note(coordination.name, now_ms, code)
@@ -150,6 +149,6 @@ class TransactionOffsets:
             return
         self._exchange.waits.end(coordination.name)
         self.member = None
-        for code in codes - RETRIED:
+        for code in codes - RETRIABLE:
             message = f"the coordinator of {coordination.name} answers {code.name}"
             self._refused(TxnOffsetCommitRequest, code, message, now_ms)

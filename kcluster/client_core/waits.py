@@ -52,6 +52,10 @@ class Waits:
         wait.last_ms, wait.code, wait.why = now_ms, code, why
         return now_ms - wait.since_ms
 
+    def extend(self, subject: Subject, until_ms: int) -> None:
+        """The request that was just noted will be repeated only at this time."""
+        self.open[subject].last_ms = until_ms
+
     def end(self, subject: Subject) -> None:
         """A request about this subject has succeeded. On the hot path, callers check first that
         `open` is not empty."""

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Final
 
-from kcluster.client.admin import Admin
+from kcluster.client.admin import QUOTA_MS, Admin
 from kcluster.client.connect import Where, over_bus
 from kcluster.client.producer import Producer
 from kcluster.client.security import ClientSecurity
@@ -22,7 +22,7 @@ REQUEST_MS: Final = 2000
 """The request timeout of the Kafka clients. It is short, because a test may pause the broker that
 they wait for."""
 
-PATIENCE: Final = Patience(request_ms=REQUEST_MS)
+PATIENCE: Final = Patience(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
 
 
 class Connections:

@@ -95,7 +95,7 @@ class SchemasTopic:
                 code = part.error_code
                 if code == ErrorCode.OFFSET_OUT_OF_RANGE or part.diverging_epoch.end_offset >= 0:
                     return (yield from _from_start(topic_id))
-                if code in ASK_AGAIN or code == ErrorCode.INCONSISTENT_TOPIC_ID:
+                if code in ASK_AGAIN:
                     if code not in (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER):
                         yield from reason.wait(code)
                     continue

@@ -19,9 +19,9 @@ from kcluster.client_core.exchange import Outgoing
 from kcluster.client_core.group_operations import committed
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
-from kcluster.client_core.transaction_errors import FENCED, RETRIED
+from kcluster.client_core.transaction_errors import FENCED
 from kcluster.client_core.transaction_offsets import GroupMember
-from kcluster.errors import ErrorCode
+from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.model import TopicPartition
 from kcluster.sim.application import Hear
 from kcluster.sim.clients import SimClient, Sleep, Step, Task
@@ -267,7 +267,7 @@ class TransactionalProducer(Producing):
                     self._owners.ended((request.producer_id, request.producer_epoch), asked_us)
                     if response.producer_id >= 0:
                         self._given(response)
-            for code in codes_of(response) - RETRIED:
+            for code in codes_of(response) - RETRIABLE:
                 is_excused = code == ErrorCode.TRANSACTION_ABORTABLE if is_unsure else is_old
                 if not (is_excused or (code in OUT and self._may_be_fenced)):
                     self.client.unexpected_errors.append(

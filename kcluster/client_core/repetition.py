@@ -1,0 +1,120 @@
+"""Decides whether an operation repeats a request that is for neither a leader nor a coordinator.
+
+A request is repeated after each retriable error, with two exceptions. A missing topic is reported
+at once. After REQUEST_TIMED_OUT the request may have taken effect, so it is repeated only if that
+does no harm: a second CreateTopics would fail with TOPIC_ALREADY_EXISTS.
+
+A quota for changes of topics (`controller_mutation_rate`, KIP-599) refuses some topics of a request
+and accepts others. As in Java's KafkaAdminClient, only the refused ones are sent again, after the
+time that the response names.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from kcluster.client_core.admin import Pause
+from kcluster.client_core.exchange import TRANSIENT
+from kcluster.client_core.pending_requests import PAUSE_MS_MAX
+from kcluster.errors import ErrorCode
+from kcluster.wire.apis import api_of
+from kcluster.wire.message import Message
+from kcluster.wire.messages.delete_topics import DeleteTopicsRequest
+from kcluster.wire.types import ZERO_UUID
+
+FIRST_PAUSE_MS: Final = 20
+"""The pause doubles with each attempt, up to PAUSE_MS_MAX."""
+
+IDEMPOTENT: Final = frozenset(
+    {
+        "DescribeConfigs", "IncrementalAlterConfigs", "DescribeAcls", "CreateAcls",
+        "DescribeClientQuotas", "AlterClientQuotas", "DescribeUserScramCredentials",
+    }
+)  # fmt: skip
+"""The requests that have the same result when they are carried out twice."""
+
+RESULTS: Final = {
+    "CreateTopics": "topics",
+    "CreatePartitions": "results",
+    "DeleteTopics": "responses",
+}
+"""The requests that change topics, and the field of the response with a result for each topic."""
+
+
+class Repetition:
+    """The attempts at one request."""
+
+    def __init__(self, request: Message, codes: Callable[[Any], Iterable[int]]) -> None:
+        """`codes` returns the error codes of a response."""
+        self.request = request
+        """What to send next."""
+        self.response: Any = None
+        """The last response, with the results of the topics that earlier responses have settled."""
+        self.errors: set[int] = set()
+        """The errors of the last response because of which the request is repeated."""
+        name = api_of(request).name
+        is_harmless = name in IDEMPOTENT or getattr(request, "validate_only", False)
+        self._repeated = TRANSIENT if is_harmless else TRANSIENT - {ErrorCode.REQUEST_TIMED_OUT}
+        self._codes = codes
+        self._field = RESULTS.get(name)
+        self._settled: list[Any] = []
+        self._pause_ms = FIRST_PAUSE_MS
+        self._why = ""
+
+    def after(self, response: Any) -> Pause | None:
+        """Take a response. Returns the pause before the next attempt, or None if there is none."""
+        self.response = response
+        if self._field is None:
+            self.errors = {code for code in self._codes(response) if code in self._repeated}
+        else:
+            results = getattr(response, self._field)
+            self.response = replace(response, **{self._field: self._settled + results})
+            self._settled += [each for each in results if each.error_code not in self._repeated]
+            left = [each for each in results if each.error_code in self._repeated]
+            self.errors = {each.error_code for each in left}
+            self.request = _only(self.request, left)
+        return self._pause() if self.errors else None
+
+    def given_up(self, *, is_in_flight: bool) -> Any:
+        """The last response, in which each topic that is left says what it has waited for."""
+        if self._field is not None:
+            end = "the request was not repeated, because the time would not suffice"
+            if is_in_flight:
+                end = "the repeated request had no response in time, and may have taken effect"
+            for each in getattr(self.response, self._field):
+                if each.error_code in self._repeated:
+                    each.error_message = f"{self._why}; {end}"
+        return self.response
+
+    def _pause(self) -> Pause:
+        pause_ms, self._pause_ms = self._pause_ms, min(2 * self._pause_ms, PAUSE_MS_MAX)
+        is_for_quota = ErrorCode.THROTTLING_QUOTA_EXCEEDED in self.errors
+        if is_for_quota:
+            pause_ms = max(pause_ms, self.response.throttle_time_ms)
+            self._why = (
+                "the cluster's quota for changes of topics (controller_mutation_rate) is used up"
+                f" for {math.ceil(pause_ms / 1000)} s"
+            )
+        elif ErrorCode.NOT_CONTROLLER in self.errors:
+            self._why = "the cluster has no controller at the moment"
+        else:
+            code = ErrorCode(min(self.errors))
+            self._why = f"the cluster answers {api_of(self.request).name} with {code.name}"
+        return Pause(pause_ms, self._why, is_for_quota)
+
+
+def _only(request: Any, results: list[Any]) -> Any:
+    """A request that changes topics, with only the topics of these results."""
+    names = {each.name for each in results} - {None}
+    if not isinstance(request, DeleteTopicsRequest):
+        return replace(request, topics=[each for each in request.topics if each.name in names])
+    ids = {each.topic_id for each in results} - {ZERO_UUID}
+    return replace(
+        request,
+        topics=[each for each in request.topics if each.name in names or each.topic_id in ids],
+        topic_names=[name for name in request.topic_names if name in names],
+    )
