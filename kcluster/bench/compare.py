@@ -112,6 +112,7 @@ def writing(control: Connection, plan: Plan) -> Iterator[Connections]:
         if not plan.keep_topic:
             stack.callback(topic.delete, control, name)
         leaders = topic.leaders(control, name, partitions)
+        topic.await_service(control, name, partitions)
         load = Connections(plan.load, name, leaders, control.security)
         stack.callback(load.close)
         yield load

@@ -1,4 +1,4 @@
-"""A blocking connection to a Kafka broker, with which a benchmark creates and deletes its topic.
+"""A blocking connection to a Kafka broker, with which a benchmark finds brokers and leaders.
 
 It sends one request at a time. The measured requests do not use it: see `produce.py`.
 """

@@ -7,19 +7,11 @@ import time
 from typing import Final
 
 from kcluster.bench.connection import WARN_AFTER_S, Address, Connection
+from kcluster.client.admin import Admin, admin_for
+from kcluster.client.connect import Target
 from kcluster.client.driver import LOGGER
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.wire.messages.create_topics import (
-    CreatableTopic,
-    CreatableTopicConfig,
-    CreateTopicsRequest,
-    CreateTopicsResponse,
-)
-from kcluster.wire.messages.delete_topics import (
-    DeleteTopicsRequest,
-    DeleteTopicsResponse,
-    DeleteTopicState,
-)
+from kcluster.model import TopicPartition
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
     MetadataRequestTopic,
@@ -39,28 +31,32 @@ def create(
     replication_factor: int,
     configs: dict[str, str],
 ) -> None:
-    wanted = CreatableTopic(
-        name=topic,
-        num_partitions=partitions,
-        replication_factor=replication_factor,
-        configs=[CreatableTopicConfig(name=name, value=value) for name, value in configs.items()],
-    )
-    request = CreateTopicsRequest(topics=[wanted], timeout_ms=15_000)
-    [created] = connection.ask(request, CreateTopicsResponse).topics
-    if created.error_code:
-        code = ErrorCode(created.error_code)
-        raise UsageError(
-            f"topic {topic} cannot be created: {code.name}", created.error_message or "", ""
-        )
+    try:
+        with _admin(connection) as admin:
+            admin.create_topic(topic, partitions, replication_factor, configs)
+    except ApiError as error:
+        what = f"topic {topic} cannot be created: {error.code.name}"
+        raise UsageError(what, error.message or "") from None
+
+
+def await_service(connection: Connection, topic: str, partitions: int) -> None:
+    """Wait until each leader answers for its partitions. Kafka names a new leader in Metadata
+    before that has opened its log, and a benchmark does not repeat a refused batch."""
+    with _admin(connection) as admin:
+        admin.offsets([TopicPartition(topic, index) for index in range(partitions)])
 
 
 def delete(connection: Connection, topic: str) -> None:
-    connection.ask(
-        DeleteTopicsRequest(
-            topics=[DeleteTopicState(name=topic)], topic_names=[topic], timeout_ms=15_000
-        ),
-        DeleteTopicsResponse,
-    )
+    """Delete the topic. A failure is only logged, so that the results are not lost."""
+    try:
+        with _admin(connection) as admin:
+            admin.delete_topics(topic)
+    except ApiError as error:
+        logging.getLogger(LOGGER).warning("topic %s was not deleted: %s", topic, error.with_code)
+
+
+def _admin(connection: Connection) -> Admin:
+    return admin_for(Target(connection.name, security=connection.security))
 
 
 def brokers(connection: Connection) -> list[Address]:

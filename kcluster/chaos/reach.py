@@ -58,6 +58,7 @@ class Asker:
     """Sends single requests, one after the other."""
 
     def __init__(self, reach: Reach) -> None:
+        self.reach = reach
         self._transport = reach.open()
         self.exchange = Exchange(self._transport.brokers())
         self._driver = Driver(self, self._transport)

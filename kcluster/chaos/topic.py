@@ -7,15 +7,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from kcluster.chaos.reach import AGAIN_S, ASK_MS, Asker
+from kcluster.client.admin import FOR_COMMANDS, Admin
 from kcluster.client_core.assigned_partition import EARLIEST, LATEST
 from kcluster.client_core.consumer import LIST_OFFSETS_VERSION
-from kcluster.errors import ErrorCode, KclusterError, UsageError
-from kcluster.wire.messages.create_topics import (
-    CreatableTopic,
-    CreatableTopicConfig,
-    CreateTopicsRequest,
-    CreateTopicsResponse,
-)
+from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
     ListOffsetsRequest,
@@ -23,9 +18,6 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.wire.messages.metadata import MetadataResponsePartition
-
-CREATE_VERSION: Final = 7
-CREATE_MS: Final = 15_000
 
 READY_S: Final = 30.0
 """How long to wait until each partition has a leader."""
@@ -46,32 +38,15 @@ class Topic:
             code = ErrorCode(topic.error_code)
             raise UsageError(f"topic {self.name} cannot be used", code.name, "kcluster topic ls")
         factor = replication_factor or min(3, len(described.brokers))
-        answer: CreateTopicsResponse = asker.ask_any(
-            CreateTopicsRequest(
-                topics=[
-                    CreatableTopic(
-                        name=self.name,
-                        num_partitions=partitions,
-                        replication_factor=factor,
-                        configs=[
-                            CreatableTopicConfig(
-                                name="min.insync.replicas", value=str(max(factor - 1, 1))
-                            )
-                        ],
-                    )
-                ],
-                timeout_ms=CREATE_MS,
-            ),
-            CREATE_VERSION,
-            CreateTopicsResponse,
-        )
-        [created] = answer.topics
-        if created.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-            raise UsageError(
-                f"topic {self.name} cannot be created",
-                f"{ErrorCode(created.error_code).name}: {created.error_message or ''}",
-                "kcluster load --help",
-            )
+        configs = {"min.insync.replicas": str(max(factor - 1, 1))}
+        try:
+            with Admin(asker.reach.open(), patience=FOR_COMMANDS) as admin:
+                admin.cluster()  # This finds a broker that answers, while others may be paused.
+                admin.create_topic(self.name, partitions, factor, configs)
+        except ApiError as error:
+            if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
+                what = f"topic {self.name} cannot be created"
+                raise UsageError(what, error.with_code, "kcluster load --help") from None
         return partitions
 
     def await_ends(self, asker: Asker, partitions: int) -> list[int]:
