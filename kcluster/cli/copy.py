@@ -52,6 +52,12 @@ def copy(
         "--sample PERCENT", "Only the records of this share of the keys, such as 1%."
     ),
     mask: Path | None = option("--mask FILE", "Replace personal fields by the rules in this file."),
+    strict: bool = flag(
+        "--strict", "Refuse the copy if a rule of --mask finds nothing, or a topic has no rule."
+    ),
+    no_schemas: bool = flag(
+        "--no-schemas", "Copy no schemas. Masks still read those of the source."
+    ),
     replicas: int | None = option(
         "-r, --replicas N", "Replicas of new topics, instead of as many as in the source.", min=1
     ),
@@ -82,6 +88,9 @@ def copy(
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
         raise UsageError("a copy needs a second cluster", why, EXAMPLE, EXIT_USAGE)
+    if strict and mask is None:
+        why = "it checks the rules of masks, and without rules all records are copied unmasked"
+        raise UsageError("--strict needs --mask", why, "--mask FILE --strict", EXIT_USAGE)
     selection = Selection(
         last,
         None if since is None else _time_ms(since),
@@ -89,17 +98,30 @@ def copy(
         None if sample is None else quantities.percentage(sample, "--sample", "--sample 1%"),
     )
     settings = options.settings(config)
-    request = Request(topics or (), selection, since or "", mask, replicas, settings, acls, follow)
+    request = Request(
+        topics or (),
+        selection,
+        since or "",
+        mask,
+        replicas,
+        settings,
+        acls,
+        follow,
+        is_strict=strict,
+        has_schemas=not no_schemas,
+    )
     is_json = output_format is Format.JSON
     with waiting.shown(), _with_our_options():
         one = _side("--from", source, from_config, from_registry, cluster)
         other = _side("--to", target, to_config, to_registry, cluster)
-        if to_registry and one.registry is None:
+        if to_registry and one.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
             raise UsageError("--to-registry needs --from-registry", why, "", EXIT_USAGE)
         with Copy(one, other, request) as whole:
             plan, result = whole.plan, None
-            if not is_json:
+            if is_json:
+                copy_report.note_warnings(plan)
+            else:
                 copy_report.show_plan(plan, one.name, other.name, request)
             if not (dry_run or plan.refusals):
                 with interrupts() as ended, copy_report.Meter(ended.is_set, follow) as meter:

@@ -49,13 +49,23 @@ def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
         lines.append(f"ACLs: all {plan.acls:,} of the source.")
     for line in lines:
         output.data(printable(line))
+    _show("warning", _warnings(plan))
+    _show("wrong", plan.refusals)
+
+
+def note_warnings(plan: Plan) -> None:
+    """Print the warnings before the first write, where the plan itself is printed last, as JSON."""
+    for each in _warnings(plan):
+        output.note(printable(f"warning: {each.subject}: {each.text}"))
+
+
+def _warnings(plan: Plan) -> list[Problem]:
     topics: dict[str, list[str]] = {}
     for each in plan.topics:
         for text in each.notes:
             topics.setdefault(text, []).append(each.name)
-    _show("warning", [Problem(_some(names), text) for text, names in topics.items()])
-    _show("warning", [*plan.notes, *_users(plan)])
-    _show("wrong", plan.refusals)
+    joined = [Problem(_some(names), text) for text, names in topics.items()]
+    return [*joined, *plan.notes, *_users(plan)]
 
 
 def refusal(plan: Plan) -> UsageError:
@@ -67,6 +77,7 @@ def show_result(plan: Plan, result: Result) -> None:
     copied = f"{counted(result.records, 'record')} ({output.size(result.bytes)}) copied in this run"
     output.finding("ok" if result.is_complete else "warning", "records", copied)
     if not result.is_complete:
+        _show("warning", result.notes)
         return
     if same := [each.name for each in result.groups if not each.note]:
         _show("ok", [Problem("groups", f"go on at the same records: {_some(same)}")])
@@ -76,7 +87,9 @@ def show_result(plan: Plan, result: Result) -> None:
         output.finding("ok", "ACLs", f"{plan.acls:,} copied")
     _show("warning", [*result.notes, *_users(plan)])
     _show("wrong", result.differences)
-    if not result.differences:
+    if not plan.topics:
+        output.finding("warning", "comparison", "nothing was compared, as there is no topic")
+    elif not result.differences:
         partitions = counted(sum(each.partitions for each in plan.topics), "partition")
         output.finding("ok", "comparison", f"no difference in {partitions}")
 
@@ -88,7 +101,7 @@ def _users(plan: Plan) -> list[Problem]:
 
 def _show(verdict: str, problems: Iterable[Problem]) -> None:
     for each in problems:
-        output.finding(verdict, printable(each.subject), printable(each.text), each.hint)
+        output.finding(verdict, printable(each.subject), printable(each.text), printable(each.hint))
 
 
 def _some(names: Sequence[str]) -> str:

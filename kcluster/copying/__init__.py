@@ -7,6 +7,8 @@ run         the plan, and the order of the steps: begin here
 request     the two clusters, and the options
 topics      creates and alters the topics of the target; `settings` chooses their settings
 groups      the committed offsets of consumer groups
+transactions
+            names the open transactions at which a copy ends
 rights      ACLs, and the users that the target lacks
 
 Records
@@ -20,7 +22,13 @@ Records
     link        sends the questions of partitions to a cluster, in the requests of `questions`
 
 Schemas and masks
-schemas     copies schemas with their ids from one registry to another
-masks       reads the rule file, and applies it to the parts and fields of records
-pseudonyms  the secret, and what replaces a single value
+schemas     copies schemas with their ids from one registry to another; `schema_follower` repeats it
+masks       checks the rules against the topics, and has them applied: begin here
+    mask_rules      reads the rule file
+    mask_records    decodes and encodes the parts of a record; `mask_fields` replaces their fields
+    mask_search     finds the field of a rule in records of any shape
+    mask_mistakes   finds the name that a rule was meant to have
+    mask_versions   the fields of schema versions, and those that were renamed
+    sampling        reads the records on which the plan tries the rules
+    pseudonyms      the secret, and what replaces a single value
 """

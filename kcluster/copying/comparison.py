@@ -2,20 +2,27 @@
 
 Batches with equal bytes are not decoded. A side may lack a record only where it lacks an offset:
 the source's retention and compaction go on during a copy, and so may those of the target after it.
+Compaction removes a record because a later one has its key. If the source no longer has that key at
+all, the key was deleted, and the target has to have the tombstone.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from typing import Final
 
 from kcluster.client_core.operations import LATEST
 from kcluster.copying.partition import PartitionCopy
-from kcluster.copying.questions import LIST
+from kcluster.copying.questions import LIST, LIST_COMMITTED
 from kcluster.copying.reading import Batch, Reader, digest
 from kcluster.copying.resuming import DELETE_IT
 from kcluster.copying.work import Stopped, Work
+from kcluster.model import counted
 from kcluster.wire.records import HEADER_BYTES, Record
+
+KEYS_MAX: Final = 500_000
+"""The comparison of a partition remembers at most so many keys that may have been deleted."""
 
 
 class _Cursor:
@@ -81,13 +88,16 @@ class Comparison:
         self.total = pairs.source - self._first
         self.done = 0
         """`total` and `done` count offsets of the source."""
-        self._target_first = pairs.targets[0]
+        self._pairs = pairs
+        self._compacted: dict[int, int] = {}
+        """The target's offsets of the records that the source has compacted, by the hashes of their
+        keys. A later tombstone in the target removes its key."""
 
     def run(self) -> Work[None]:
         """Raises Stopped with the first difference."""
         copy = self._copy
         source = _Cursor(copy.read_source(self._first, self._first + self.total))
-        target = _Cursor(copy.read_target(self._target_first, self._target_end))
+        target = _Cursor(copy.read_target(self._pairs.targets[0], self._target_end))
         deleted = 0
         while True:
             self.done = source.reader.position - self._first
@@ -103,7 +113,11 @@ class Comparison:
                 break
             if not ours or not theirs or _difference(ours[0], theirs[0]):
                 is_trimmed = target.reader.absent == target.reader.trimmed
-                deleted += _skip_one(source, target) and is_trimmed
+                first = theirs[0] if theirs else None
+                if _skip_one(source, target):
+                    deleted += is_trimmed
+                elif first is not None:
+                    yield from self._note_removed(first, source.reader.log_start)
             while ours and theirs and not _difference(ours[0], theirs[0]):
                 ours.popleft()
                 theirs.popleft()
@@ -113,12 +127,43 @@ class Comparison:
                 f" which the source still has {deleted:,}",
                 "look at retention.ms and retention.bytes of the topic in the target",
             )
+        yield from self._ensure_not_deleted(most=0)
         end = (yield copy.target.ask(LIST, copy.tp, LATEST)).offset
         if end > self._target_end and copy.is_certain:
             raise Stopped(
                 f"the target has records from offset {self._target_end} on that this process has"
                 " not written",
                 "another program or a second copy writes to the topic",
+            )
+
+    def _note_removed(self, record: Record, log_start: int) -> Work[None]:
+        """The source has removed this record of the target, by retention or by compaction."""
+        if record.key is None or record.offset < self._pairs.target_at_most(log_start):
+            return
+        if record.value is None:
+            self._compacted.pop(hash(record.key), None)
+            return
+        self._compacted[hash(record.key)] = record.offset
+        if len(self._compacted) >= KEYS_MAX:
+            # Tombstones may follow for the keys that remain, so a part of them has to stay.
+            yield from self._ensure_not_deleted(most=KEYS_MAX // 2)
+
+    def _ensure_not_deleted(self, *, most: int) -> Work[None]:
+        """Forget the keys that the source still has, and raise Stopped if over `most` remain."""
+        copy, keys = self._copy, self._compacted
+        if not keys:
+            return
+        end = (yield copy.source.ask(LIST_COMMITTED, copy.tp, LATEST)).offset
+        reader = copy.read_source(self._first, end)
+        while keys and (part := (yield from reader.records())):
+            for record in part:
+                keys.pop(hash(record.key), None)
+        if len(keys) > most:
+            raise Stopped(
+                f"the target has {counted(len(keys), 'key')} that the source has deleted, the first"
+                f" at offset {min(keys.values())}; compaction has removed the tombstones before"
+                " they were copied",
+                DELETE_IT,
             )
 
 

@@ -17,7 +17,7 @@ from kcluster.client_core.exchange import (
     second_connection,
 )
 from kcluster.copying.questions import (
-    FETCH,
+    FETCHES,
     GROUP,
     PRODUCE,
     REQUEST_BYTES,
@@ -36,6 +36,11 @@ GIVE_UP_MS: Final = 120_000
 RETRY_MS: Final = 100
 IN_FLIGHT_MAX: Final = 2
 """A link has at most this many unanswered requests of one kind at one broker."""
+
+SHRUNK_BYTES_MIN: Final = 256 << 10
+"""Lost requests never lower the limit of a Produce below this."""
+PARTITION_BYTES: Final = 300
+"""What a Produce needs at most for a partition and the name of its topic, besides the batch."""
 
 TEMPORARY: Final = ASK_AGAIN | {ErrorCode.INCONSISTENT_TOPIC_ID, ErrorCode.UNSTABLE_OFFSET_COMMIT}
 AGAIN: Final = "the same command goes on where this one has stopped"
@@ -66,6 +71,10 @@ class Link:
         self.exchange = Exchange(brokers, PATIENCE)
         self.exchange.on_metadata = self._described
         self.now_ms = 0
+        self.produce_bytes_max = REQUEST_BYTES
+        """The limit for the batches of one Produce, unless a single batch is larger."""
+        self._answered_bytes = 0
+        """The size of the largest Produce that has got a response."""
         self._ids: dict[str, TopicId] = {}
         """The id that each topic had when it was first used."""
         self._waiting: list[_Question] = []
@@ -211,8 +220,8 @@ class Link:
         topics: dict[str, list[tuple[int, Any]]] = {}
         left, size = [], 0
         for each in questions:
-            more = len(each.argument) if kind is PRODUCE else 0
-            is_full = len(sent) >= kind.partitions_max or size + more > REQUEST_BYTES
+            more = len(each.argument) + PARTITION_BYTES if kind is PRODUCE else 0
+            is_full = len(sent) >= kind.partitions_max or size + more > self.produce_bytes_max
             if each.tp in sent or (sent and is_full):
                 left.append(each)
                 continue
@@ -224,6 +233,7 @@ class Link:
 
         def done(response: Any, now_ms: int) -> None:
             self._in_flight[lane] -= 1
+            self._learn_limit(size, is_answered=response is not None)
             answers = {} if response is None else by_partition(kind, response, names)
             code = getattr(response, "error_code", 0) or ErrorCode.NETWORK_EXCEPTION
             for tp, question in sent.items():
@@ -239,6 +249,16 @@ class Link:
         )
         return left
 
+    def _learn_limit(self, size: int, *, is_answered: bool) -> None:
+        """A broker closes the connection for a request that is too large, and gives no reason:
+        Kafka above `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka
+        client configurations", in its manual). A broker that dies looks the same, so the limit
+        stays near a size that has worked."""
+        if is_answered:
+            self._answered_bytes = max(self._answered_bytes, size)
+        elif size > (smaller := max(size // 2, self._answered_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
+            self.produce_bytes_max = min(self.produce_bytes_max, smaller)
+
     def _answer(self, question: _Question, answer: Any, code: int, now_ms: int) -> None:
         """`code` is the error of the whole request, and counts if `answer` is None."""
         kind = question.kind
@@ -249,12 +269,12 @@ class Link:
                 self._unwritten[question.tp] = (first_ms, now_ms, code)
                 self.exchange.refresh_soon(now_ms)
             question.call.end(answer or PartitionProduceResponse(error_code=code))
-        elif kind is FETCH and not code and not _has_batch(answer.records):
+        elif kind in FETCHES and not code and not _has_batch(answer.records):
             # The batch did not fit behind those of other partitions, so this one is first next.
             question.why = "its leader returns no records"
             question.due_ms = now_ms + PATIENCE.pause_ms(now_ms - question.asked_ms)
             self._waiting.insert(0, question)
-        elif not code or (kind is FETCH and code == ErrorCode.OFFSET_OUT_OF_RANGE):
+        elif not code or (kind in FETCHES and code == ErrorCode.OFFSET_OUT_OF_RANGE):
             self._failing_since_ms = None
             question.call.end(answer)
         else:

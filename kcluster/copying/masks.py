@@ -1,297 +1,302 @@
-"""Replaces personal data in records, by the rules of a file such as:
+"""Replaces personal data in records by the rules of a file, and checks that the rules fit.
 
-    [orders]
-    key = "digits"
-    value.customer.email = "email"
-    header.user = "name"
-
-A part of a record that has a rule is always written anew from its decoded form, so nothing that the
-decoder has skipped reaches the target. Errors never quote a record.
+A rule that names nothing would let its field pass in clear without an error. So the plan tries the
+rules on the schemas and on a sample of each topic. A rule that has still found nothing is checked
+against each further record, and each further schema against its neighbouring versions.
 """
 
 from __future__ import annotations
 
-import functools
-import re
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+import itertools
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, NamedTuple
 
-from kcluster.copying.pseudonyms import KINDS, Pseudonyms, read_secret
-from kcluster.errors import EXIT_USAGE, UsageError
-from kcluster.files.encodings import read_toml
+from kcluster.copying import mask_versions
+from kcluster.copying.mask_fields import FieldMasker
+from kcluster.copying.mask_mistakes import nearest_field, nearest_topic
+from kcluster.copying.mask_records import RecordMasker, searches_in
+from kcluster.copying.mask_rules import FieldPath, MaskRule, path_text, read_rules
+from kcluster.copying.mask_versions import Version
+from kcluster.copying.pseudonyms import Pseudonyms, read_secret
+from kcluster.errors import UsageError
 from kcluster.model import printable
-from kcluster.registry.client import RegistryClient
-from kcluster.registry.values import KEY_HEADER, VALUE_HEADER, Decoded, Undecodable, Values
-from kcluster.schemas import json_text
-from kcluster.schemas.avro_values import Branch
-from kcluster.schemas.schema import InvalidValue
-from kcluster.wire.records import Header, Record
+from kcluster.registry.client import Refused, RegistryClient
+from kcluster.registry.values import Values
+from kcluster.schemas.schema import InvalidSchema
+from kcluster.wire.records import Record
 
-_CONSTANT: Final = "constant:"
-_INTEGER: Final = "binary-integer"
-"""The 4 or 8 bytes of Kafka's IntegerSerializer and LongSerializer."""
-_ALL_KINDS: Final = (*KINDS, _INTEGER, "null", "keep", f"{_CONSTANT}VALUE")
+PATHS_MAX: Final = 5_000
+PATH_LENGTH_MAX: Final = 500
+"""A set of paths takes this many, of at most this many characters. A map can have any keys."""
 
 
-@dataclass(eq=False, slots=True)
-class _Rule:
-    topics: str
-    """A name, or a pattern with `*`."""
+class Doubt(NamedTuple):
+    """A reason to think that personal data may pass in clear."""
+
+    topic: str
+    """The topic, or "masks" for a table of the file that has none."""
+    text: str
+    hint: str = ""
+    is_mistake: bool = False
+    """Whether something points to a mistake. Otherwise the user may mean it so."""
+
+
+class _Paths(dict[FieldPath, None]):
+    """A set of paths that keeps their order, and has a bound."""
+
+    def add(self, paths: list[FieldPath]) -> None:
+        if len(self) < PATHS_MAX:
+            short = (each for each in paths if sum(map(len, each)) <= PATH_LENGTH_MAX)
+            self.update(dict.fromkeys(itertools.islice(short, PATHS_MAX)))
+
+
+@dataclass(slots=True)
+class _Use:
+    """What a rule has found in one topic."""
+
+    is_found: bool = False
+    has_parent: bool = False
+    elsewhere: FieldPath | None = None
+    """A field that the rule has masked in another place than it names."""
+    beside: _Paths = field(default_factory=_Paths)
+    instead: _Paths = field(default_factory=_Paths)
+    """The fields without a rule, in the records that have the rule's field and in the others."""
+
+    def nearest(self, rule: MaskRule, paths: Collection[FieldPath]) -> FieldPath | None:
+        others = [each for each in paths if each not in self.beside]
+        return None if rule.keeps else nearest_field(rule, others, has_parent=self.has_parent)
+
+
+@dataclass(slots=True)
+class _Topic:
     name: str
-    path: tuple[str, ...]
-    """The part of the record, and the fields in it, as `_plain` spells them."""
-    kind: str
+    uses: dict[MaskRule, _Use]
     is_tried: bool = False
-    is_used: bool = False
+    """Whether the rules were tried on a record or on a schema."""
+    schema_ids: set[tuple[str, int | str]] = field(default_factory=set)
+    """The schemas of keys and of values that were compared with their neighbouring versions."""
+    doubts: dict[Doubt, None] = field(default_factory=dict)
+    """The doubts about its schemas, and about records that cannot be masked."""
 
-    def __str__(self) -> str:
-        return printable(f'{self.name} = "{self.kind}"')
-
-
-class _Unmaskable(Exception):
-    """The arguments are the reason, which quotes nothing of the record, and perhaps a hint."""
+    @property
+    def has_masks(self) -> bool:
+        return not all(rule.keeps for rule in self.uses)
 
 
 class Masks:
     def __init__(self, file: Path, registry: RegistryClient | None) -> None:
         """`registry` is that of the source. Raises UsageError for a wrong file or secret."""
-        self._file = file
-        self._rules = _read(file)
+        self._rules = read_rules(file)
         secret, self._secret_place = read_secret()
         self._pseudonyms = Pseudonyms(secret)
+        self._registry = registry
         self._values = Values(registry, is_patient=True) if registry else None
-        self._topics: dict[str, list[_Rule]] = {}
+        self._topics: dict[str, _Topic] = {}
+        self._found: set[MaskRule] = set()
+        """The rules that have found their field in any topic."""
 
     def for_topic(self, name: str) -> Callable[[Record], Record] | None:
         """What masks the records of a topic, or raises UsageError; None if it has no rule."""
-        rules = self._rules_of(name)
-        return functools.partial(self._record, name, rules) if rules else None
+        topic = self._topic(name)
+        return (lambda record: self._masked(topic, record)) if topic.uses else None
 
     def label(self, name: str) -> str:
         """A text that changes with the rules of the topic and the secret, and reveals neither."""
-        rules = sorted((rule.path, rule.kind) for rule in self._rules_of(name))
+        rules = sorted((rule.path, rule.kind) for rule in self._topic(name).uses)
         return f"mask {self._pseudonyms.digest(f'label {rules}')[:6].hex()}" if rules else ""
 
+    def has_masks(self, name: str) -> bool:
+        """Whether a rule of this topic changes anything."""
+        return self._topic(name).has_masks
+
+    def _topic(self, name: str) -> _Topic:
+        if name not in self._topics:
+            # If a field has several rules with the same spelling, the last one counts.
+            rules = {rule.spelling: rule for rule in self._rules if fnmatchcase(name, rule.topics)}
+            self._topics[name] = _Topic(name, {rule: _Use() for rule in rules.values()})
+        return self._topics[name]
+
+    # --- the plan
+
+    def try_record(self, name: str, record: Record) -> None:
+        """Try the rules of a topic on a record of its sample."""
+        topic = self._topic(name)
+        masker = RecordMasker(self._pseudonyms, self._values, lists_fields=True)
+        try:
+            masker.record(record, list(topic.uses), name)
+        except UsageError as error:
+            if not topic.doubts:
+                text = f"{error.what}, so a copy stops there: {error.why}"
+                topic.doubts[Doubt(name, text, error.hint)] = None
+        self._note(topic, masker, is_sample=True)
+
+    def doubts(self, names: Collection[str]) -> list[Doubt]:
+        """Judge the rules of these topics by their schemas, and by what `try_record` has got."""
+        topics = [self._topic(name) for name in names]
+        for topic, part in itertools.product(topics, ("key", "value")):
+            if not any(each == part for each, _ in topic.schema_ids):
+                self._try_schemas(topic, part, None)
+        return [doubt for topic in topics for doubt in (*topic.doubts, *self._judge(topic))]
+
+    def table_doubts(self, in_source: Collection[str], copied: Collection[str]) -> Iterator[Doubt]:
+        """Judge the tables that match no topic of this copy."""
+        tables = dict.fromkeys(rule.topics for rule in self._rules)
+        free = [name for name in copied if name not in tables]
+        for table in tables:
+            if any(fnmatchcase(name, table) for name in copied):
+                continue
+            text = printable(f"[{table}] matches no topic of")
+            if any(fnmatchcase(name, table) for name in in_source):
+                yield Doubt("masks", f"{text} this copy")
+            elif near := nearest_topic(table, free):
+                text += f" the source, and the similar topic {near} has no table"
+                hint = f'["{near}"] in its place, or such a table with value = "keep"'
+                yield Doubt(near, text, hint, is_mistake=True)
+            else:
+                yield Doubt("masks", f"{text} the source")
+
     def lines(self) -> list[str]:
-        """What the plan says about the topics for which `for_topic` was called."""
+        """What the plan says about the rules of its topics."""
         lines = [printable(f"Masks, with the secret in {self._secret_place}:")]
-        for topic, rules in self._topics.items():
-            listed = ", ".join(map(str, rules)) or "no rule, so it is copied unmasked"
-            lines.append(f"  {topic}: {listed}")
-        for topics in dict.fromkeys(rule.topics for rule in self._rules):
-            if not any(fnmatchcase(name, topics) for name in self._topics):
-                lines.append(printable(f"  [{topics}] matches no topic of this copy"))
+        for name, topic in self._topics.items():
+            listed = ", ".join(map(str, topic.uses)) or "no rule"
+            lines.append(f"  {name}: {listed}{'' if topic.has_masks else ', so it is unmasked'}")
         return lines
 
-    def unused(self) -> list[str]:
-        """The rules that have matched nothing, although their topics had records."""
-        unused = [rule for rule in self._rules if rule.is_tried and not rule.is_used]
-        return [f"{rule} of [{printable(rule.topics)}]" for rule in unused]
+    def _judge(self, topic: _Topic) -> Iterator[Doubt]:
+        name = topic.name
+        if not topic.uses:
+            hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
+            yield Doubt(name, "it has no rule, so it is copied unmasked", hint)
+        for rule, use in topic.uses.items():
+            is_found = rule in self._found
+            near = use.nearest(rule, use.instead) or (None if is_found else use.elsewhere)
+            if near and is_found:
+                text = f"where {rule} finds nothing, records have {path_text(near)}, without a rule"
+                yield Doubt(name, text, _hint(near, rule))
+            elif near:
+                yield Doubt(name, _typo(rule, near), _hint(near, rule), is_mistake=True)
+            elif topic.is_tried and not is_found:
+                yield Doubt(name, f"{rule} names no field of its schemas or of the sampled records")
+            elif not is_found and rule.path[1:]:
+                yield Doubt(name, f"{rule} cannot be checked, as there is no record and no schema")
 
-    def _rules_of(self, topic: str) -> list[_Rule]:
-        """The rules for a topic. If a field has several, the last one counts."""
-        rules = {rule.path: rule for rule in self._rules if fnmatchcase(topic, rule.topics)}
-        return self._topics.setdefault(topic, list(rules.values()))
+    # --- the copy
 
-    # --- the parts of a record
+    def notes(self, names: Collection[str]) -> Iterator[tuple[str, str]]:
+        """What the result says about these topics: each sentence with its topic."""
+        for topic in map(self._topic, names):
+            applied = [
+                rule
+                for rule, use in topic.uses.items()
+                if not rule.keeps and (use.is_found or use.elsewhere)
+            ]
+            if not topic.has_masks or (topic.is_tried and not applied):
+                yield topic.name, "copied unmasked"
+            for rule, use in topic.uses.items():
+                if use.elsewhere:
+                    yield topic.name, f"{rule} has also masked {path_text(use.elsewhere)}"
+                elif topic.is_tried and rule not in self._found:
+                    yield topic.name, f"{rule} has matched nothing"
 
-    def _record(self, topic: str, rules: list[_Rule], record: Record) -> Record:
-        def masked(content: bytes | None, *path: str) -> bytes | None:
-            own = rules
-            for depth, name in enumerate(path):
-                own = _below(own, depth, name)
-            if not own or not content:
-                _mark_used(own, len(path))
-                return content
-            try:
-                return self._part(content, own, path, record.headers)
-            except _Unmaskable as error:
-                reason = error.args
-            except (ValueError, RecursionError):
-                reason = ("it is nested too deeply, or has a number that JSON cannot hold",)
-            what = f"the {path[0]} at offset {record.offset} of {topic} cannot be masked"
-            raise UsageError(what, *reason)
+    def _masked(self, topic: _Topic, record: Record) -> Record:
+        unproven = [rule for rule in topic.uses if not (rule.keeps or rule in self._found)]
+        masker = RecordMasker(self._pseudonyms, self._values, lists_fields=bool(unproven))
+        masked = masker.record(record, list(topic.uses), topic.name)
+        self._note(topic, masker, is_sample=False)
+        what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
+        for doubt in topic.doubts if masker.schema_ids else ():
+            if doubt.is_mistake:
+                raise UsageError(what, doubt.text, doubt.hint)
+        for rule in unproven:
+            use = topic.uses[rule]
+            new = [each for each in masker.clear if each not in use.instead]
+            if new and rule not in self._found and rule not in masker.elsewhere:
+                if near := use.nearest(rule, new):
+                    raise UsageError(what, _typo(rule, near), _hint(near, rule))
+                use.instead.add(new)
+        return masked
 
-        for rule in rules:
-            rule.is_tried = True
-        headers = [
-            (name, value if name in (KEY_HEADER, VALUE_HEADER) else masked(value, "header", name))
-            for name, value in record.headers
+    def _note(self, topic: _Topic, masker: FieldMasker, *, is_sample: bool) -> None:
+        topic.is_tried = True
+        self._found |= masker.found
+        for rule, use in topic.uses.items():
+            use.is_found |= rule in masker.found
+            use.has_parent |= rule in masker.parents_found
+            use.elsewhere = use.elsewhere or masker.elsewhere.get(rule)
+            if is_sample and rule not in masker.elsewhere:
+                (use.beside if rule in masker.found else use.instead).add(masker.clear)
+        for part, id in masker.schema_ids.items():
+            if (part, id) not in topic.schema_ids:
+                self._try_schemas(topic, part, id)
+
+    # --- schemas
+
+    def _try_schemas(self, topic: _Topic, part: str, id: int | str | None) -> None:
+        """Try the rules on all versions of the subjects with this id, or of the topic's own."""
+        searches, own = searches_in(part, list(topic.uses)), f"{topic.name}-{part}"
+        if self._registry is None or not any(each.rest for each in searches):
+            return
+        try:
+            for subject in mask_versions.subjects_of(self._registry, own, id):
+                versions = mask_versions.versions_of(self._registry, subject, part)
+                self._try_versions(topic, part, versions)
+        except (Refused, InvalidSchema) as error:
+            if isinstance(error, Refused) and error.status not in (401, 403):
+                raise
+            topic.doubts[_unread(topic.name, "its schemas", str(error))] = None
+        if id is not None:
+            topic.schema_ids.add((part, id))
+
+    def _try_versions(self, topic: _Topic, part: str, versions: Iterator[Version]) -> None:
+        earlier: tuple[Version, FieldMasker] | None = None
+        for version in versions:
+            topic.schema_ids.add((part, version.id))
+            if version.flaw:
+                topic.doubts[_unread(topic.name, version.name, version.flaw)] = None
+                continue
+            masker = FieldMasker(self._pseudonyms, lists_fields=True)
+            masker.value(version.example((part,)), searches_in(part, list(topic.uses)), (part,))
+            self._note(topic, masker, is_sample=True)
+            if earlier:
+                topic.doubts |= dict.fromkeys(_renamed(topic.name, version, masker, *earlier))
+                topic.doubts |= dict.fromkeys(_renamed(topic.name, *earlier, version, masker))
+            earlier = version, masker
+
+
+def _unread(topic: str, what: str, why: str) -> Doubt:
+    return Doubt(topic, printable(f"a renamed field would not be noticed in {what}: {why}"))
+
+
+def _renamed(
+    topic: str, one: Version, ours: FieldMasker, other: Version, theirs: FieldMasker
+) -> Iterator[Doubt]:
+    """Find the fields that are masked in one version, and pass in clear under another name in the
+    other version."""
+    gone = sorted(set(theirs.clear) - set(ours.clear))
+    for path, rule in ours.masked.items():
+        names = [
+            new
+            for new in one.paths_in(other, path)
+            if new != path and any(each[: len(new)] == new for each in theirs.clear)
         ]
-        key, value = masked(record.key, "key"), masked(record.value, "value")
-        return Record(value, key, headers or (), record.timestamp, record.offset)
-
-    def _part(
-        self, content: bytes, rules: list[_Rule], path: tuple[str, ...], headers: Sequence[Header]
-    ) -> bytes | None:
-        depth = len(path)
-        whole = _mark_used(rules, depth)
-        if whole and whole.kind == "null":
-            return None
-        if whole and whole.kind == "keep" and all(len(rule.path) == depth for rule in rules):
-            return content
-        if whole and whole.kind == _INTEGER:
-            if len(content) not in (4, 8):
-                raise _Unmaskable(f"{whole} needs 4 or 8 bytes, and it has {len(content):,}")
-            number = self._leaf(int.from_bytes(content, signed=True), whole)
-            # The pseudonym of the lowest number can lie outside the range.
-            return int(number % 256 ** len(content)).to_bytes(len(content))
-        if depth == 1 and (decoded := self._decoded(content, headers, is_key=path == ("key",))):
-            return self._encoded(decoded, rules)
-        try:
-            value = json_text.read(content)
-        except ValueError:
-            value = None
-        if isinstance(value, dict | list | str):
-            if whole or not isinstance(value, str) or _is_nested(value):
-                return json_text.write(self._walk(value, rules, depth)).encode()
-        elif whole and whole.kind != "keep":
-            text = content.decode(errors="surrogateescape")
-            if whole.kind in ("digits", "date") and not text.isprintable():
-                raise _Unmaskable(f"it is binary data, most of which {whole} would keep")
-            return str(self._leaf(text, whole)).encode()
-        elif content == b"null":
-            return content
-        raise _Unmaskable("it is no JSON object and names no schema, so rules find no field in it")
-
-    def _decoded(
-        self, content: bytes, headers: Sequence[Header], *, is_key: bool
-    ) -> Decoded | None:
-        hint = f'key = "{_INTEGER}", if the key is a number in 4 or 8 bytes' * is_key
-        try:
-            found = self._values.decode(content, headers, is_key=is_key) if self._values else None
-        except Undecodable as error:
-            # What follows the colon can quote the record.
-            why = str(error).partition(":")[0] if "does not fit" in str(error) else str(error)
-            raise _Unmaskable(why, hint) from None
-        header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER)
-        if found or not (content[0] == 0 or header):
-            return found
-        if self._values or len(content) < 5:
-            raise _Unmaskable("it is binary data that names no schema", hint)
-        hint = f"--from-registry URL, or {hint}" if is_key else "--from-registry URL"
-        raise _Unmaskable("it seems to name a schema, and the source has no registry", hint)
-
-    def _encoded(self, decoded: Decoded, rules: list[_Rule]) -> bytes:
-        try:
-            return decoded.with_value(self._walk(decoded.value, rules, 1))
-        except InvalidValue:
-            pass  # Its message quotes the record, so the cause is found by trying each rule.
-        hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
-        for tried in ([], *([rule] for rule in rules)):
-            try:
-                decoded.with_value(self._walk(decoded.value, tried, 1))
-            except InvalidValue:
-                if not tried:
-                    raise _Unmaskable(f"it does not fit schema {decoded.id}") from None
-                why = f"schema {decoded.id} does not allow the result of {tried[0]}"
-                raise _Unmaskable(why, hint) from None
-        raise _Unmaskable(f"schema {decoded.id} does not allow the result of the rules", hint)
-
-    # --- the fields of a part
-
-    def _walk(self, value: Any, rules: list[_Rule], depth: int, outer: _Rule | None = None) -> Any:
-        """The paths of `rules` lead to `value` in their first `depth` names. `outer` is the rule
-        for an object around it. It applies to all that has no rule of its own."""
-        rule = _mark_used(rules, depth) or outer
-        if value is None or not (rules or rule):
-            return value
-        if rule and rule.kind == "null":
-            return None
-        if isinstance(value, list):
-            return [self._walk(item, rules, depth, rule) for item in value]
-        if isinstance(value, Branch):
-            return {name: self._walk(item, rules, depth, rule) for name, item in value.items()}
-        if isinstance(value, dict):
-            return {
-                name: self._walk(item, _below(rules, depth, name), depth + 1, rule)
-                for name, item in value.items()
-            }
-        if rule and rule.kind != "keep":
-            return self._leaf(value, rule)
-        rules = [each for each in rules if len(each.path) > depth]
-        if rules and isinstance(value, str) and _is_nested(value):
-            try:
-                inner = json_text.read(value)
-            except ValueError:
-                raise _Unmaskable(f"{rules[0]} leads into a text that is not valid JSON") from None
-            return json_text.write(self._walk(inner, rules, depth))
-        return value
-
-    def _leaf(self, value: Any, rule: _Rule) -> Any:
-        try:
-            if not rule.kind.startswith(_CONSTANT):
-                return self._pseudonyms.of(value, rule.kind)
-            text = rule.kind.removeprefix(_CONSTANT)
-            if isinstance(value, bool):
-                return {"true": True, "false": False}[text]
-            constant = text if isinstance(value, str) else json_text.read(text, float)
-            if isinstance(value, str) or type(constant) in (int, float):
-                return constant
-        except (ValueError, KeyError):
-            pass
-        kind = "text" if isinstance(value, str) else "number"
-        raise _Unmaskable(f"{rule} does not fit the {'boolean' if type(value) is bool else kind}")
+        if not names and rule not in theirs.found and rule not in theirs.elsewhere:
+            near = nearest_field(rule, gone, has_parent=False)
+            names = [near] if near else []
+        for new in names:
+            text = (
+                f"{path_text(path)} of {printable(one.name)} may be {path_text(new)} in"
+                f" {printable(other.name)}, which has no rule"
+            )
+            yield Doubt(topic, text, _hint(new, rule), is_mistake=True)
 
 
-def _plain(name: str) -> str:
-    """Protobuf's JSON has `firstName` for the field `first_name`. A rule may use either."""
-    return name.lower().replace("_", "").replace("-", "")
+def _typo(rule: MaskRule, near: FieldPath) -> str:
+    return f"{rule} names no field, and the similar field {path_text(near)} has no rule"
 
 
-def _below(rules: list[_Rule], depth: int, name: str) -> list[_Rule]:
-    names = ("*", _plain(name))
-    return [rule for rule in rules if len(rule.path) > depth and rule.path[depth] in names]
-
-
-def _mark_used(rules: list[_Rule], depth: int) -> _Rule | None:
-    """Mark the rules whose paths end at this depth, and return the one that counts."""
-    last = None
-    for rule in rules:
-        if len(rule.path) == depth:
-            rule.is_used, last = True, rule
-    return last
-
-
-def _is_nested(text: str) -> bool:
-    """Whether a text seems to hold JSON objects, as the payload of an envelope often does."""
-    return re.match(r"[\s[]*{", text) is not None
-
-
-def _read(file: Path) -> list[_Rule]:
-    """The rules in their order, but those with `*` first, so that the others override them."""
-
-    def wrong(what: str, why: str) -> UsageError:
-        return UsageError(printable(f"{file}: {what}"), printable(why), "", EXIT_USAGE)
-
-    rules = []
-    for topics, table in read_toml(file).items():
-        if not isinstance(table, dict):
-            raise wrong(f"{topics} belongs to no topic", "rules follow a line such as [orders]")
-        for keys, kind in _flat(table):
-            part, *fields = (*keys[0].split("."), *keys[1:])
-            name = ".".join(keys)
-            if part not in ("key", "value", "header") or (part == "header" and not fields):
-                why = "a rule begins with key, value or header.NAME; a topic with dots needs quotes"
-                raise wrong(f"[{topics}] has the unknown key {name}", f'{why}: ["shop.orders"]')
-            if not (kind in _ALL_KINDS or (isinstance(kind, str) and kind.startswith(_CONSTANT))):
-                why = f"the kinds are {', '.join(_ALL_KINDS)}"
-                raise wrong(f"{name} of [{topics}] has the unknown kind {kind!r}", why)
-            if any("[" in field for field in fields):
-                why = "a rule applies to all items of an array, as in value.items.note"
-                raise wrong(f"{name} of [{topics}] has brackets", why)
-            rules.append(_Rule(topics, name, (part, *map(_plain, fields)), kind))
-    if not rules:
-        raise wrong("it has no rule", 'a rule is value.email = "email", after a line like [orders]')
-    return sorted(rules, key=lambda rule: ("*" not in rule.topics, "*" not in rule.path))
-
-
-def _flat(table: dict[str, Any], *keys: str) -> Iterator[tuple[tuple[str, ...], Any]]:
-    for name, value in table.items():
-        if isinstance(value, dict) and value:
-            yield from _flat(value, *keys, name)
-        else:
-            yield (*keys, name), value
+def _hint(path: FieldPath, rule: MaskRule) -> str:
+    return f'{path_text(path)} = "{printable(rule.kind)}", or "keep" if it has no personal data'

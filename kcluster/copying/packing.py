@@ -71,7 +71,7 @@ class Packer:
                 key, value, headers = record.key, record.value, record.headers
                 size = FRAMING_BYTES_MAX + len(key or b"") + len(value or b"")
                 for name, content in headers:
-                    size += 10 + len(name.encode()) + len(content or b"")
+                    size += 10 + len(name.encode(errors="surrogateescape")) + len(content or b"")
                 if self._builder.size + size > self._bytes_max:
                     yield from self.flush()
                 self._builder.append(record.timestamp, key, value, headers)

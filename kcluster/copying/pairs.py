@@ -93,3 +93,10 @@ class Pairs(msgspec.Struct, omit_defaults=True):
         """The pair at or before this offset, and the pair after it: (s, t, next s, next t)."""
         at = bisect_right(self.sources, source)
         return self.sources[at - 1], self.targets[at - 1], self.sources[at], self.targets[at]
+
+    def target_at_most(self, source: int) -> int:
+        """The copied records below this offset of the source are below the result in the target."""
+        if source >= self.source:
+            return self.target
+        before, target, _, target_after = self.around(source)
+        return min(target + source - before, target_after)

@@ -18,7 +18,7 @@ from kcluster.copying.link import AGAIN, GIVE_UP_MS, TEMPORARY, Link
 from kcluster.copying.packing import BATCH_BYTES_MAX, Packed, Packer
 from kcluster.copying.pairs import Origin, Pairs, fingerprint
 from kcluster.copying.questions import GROUP, LIST, LIST_COMMITTED, LOAD, PRODUCE, SAVE
-from kcluster.copying.reading import Reader, Rule
+from kcluster.copying.reading import Reader, Rule, has_committed
 from kcluster.copying.resuming import DELETE_IT, written_by_others
 from kcluster.copying.task import Finding, TopicTask
 from kcluster.copying.work import Scheduler, Stopped, Work
@@ -31,6 +31,9 @@ SAVE_MS: Final = 1_000
 """The pairs are saved after so many records, or after this time if they have changed."""
 RENEW_MS: Final = 3_600_000
 """The pairs are saved after this time in any case, because committed offsets expire."""
+
+TRANSACTION_WAIT_MS: Final = 15_000
+"""How long a partition waits for an open transaction that holds back committed records."""
 
 TOO_LARGE: Final = frozenset({ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE})
 OVERTAKEN: Final = frozenset(
@@ -50,7 +53,8 @@ class PartitionCopy:
         """The last offsets that were translated by reading, as further pairs."""
         self.start = self.end = 0
         """The source's log start offset at first, and its last stable offset."""
-        self.has_open_transaction = False
+        self.is_held_back = False
+        """Whether the source had committed records behind `end`, where a transaction is open."""
         self.records = self.bytes = 0
         self.stopped: Finding | None = None
         self.is_ending = False
@@ -59,6 +63,11 @@ class PartitionCopy:
         """Whether the last pair is known to be at the end of the target."""
         self._scheduler = scheduler
         self._target_end = 0
+        self._high_watermark = 0
+        """The source's high watermark at first. All committed records below it have to arrive."""
+        self._looked_behind = -1
+        """The value of `end` for which `is_held_back` was found out."""
+        self._waits_until_ms: int | None = None
         self._keeps_up = False
         """Whether it follows the source, and its last turn has reached the end."""
         self._bytes_max = BATCH_BYTES_MAX
@@ -70,7 +79,18 @@ class PartitionCopy:
     @property
     def is_caught_up(self) -> bool:
         has_all = self.pairs is not None and self.is_certain and self.pairs.source >= self.end
-        return has_all or self._keeps_up or self.stopped is not None
+        return ((has_all or self._keeps_up) and not self._waits) or self.stopped is not None
+
+    @property
+    def has_open_transaction(self) -> bool:
+        """Whether a transaction that was open at first keeps `end` below the high watermark."""
+        return self.end < self._high_watermark
+
+    @property
+    def _waits(self) -> bool:
+        if not self.has_open_transaction or self._looked_behind != self.end:
+            return self.has_open_transaction
+        return self.is_held_back and self._scheduler.now_ms < (self._waits_until_ms or 0)
 
     def guarded(self, work: Work[object]) -> Work[None]:
         """Do work that may stop this partition, while the others go on."""
@@ -99,10 +119,9 @@ class PartitionCopy:
 
     def open(self) -> Work[None]:
         """Find the ends of the source, and the pairs of an earlier run."""
-        high_watermark = (yield self.source.ask(LIST, self.tp, LATEST)).offset
+        self._high_watermark = (yield self.source.ask(LIST, self.tp, LATEST)).offset
         self.start = (yield self.source.ask(LIST, self.tp, EARLIEST)).offset
         self.end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
-        self.has_open_transaction = self.end < high_watermark
         yield from self._load(is_empty=(yield from self._is_target_empty()))
 
     def begin(self, start: int, since_ms: int | None) -> Work[None]:
@@ -174,14 +193,25 @@ class PartitionCopy:
             elif self.pairs.source < self.end:
                 yield from scheduler.in_turn(self._copy_some(self.pairs))
                 self._keeps_up = self._keeps_up and self.pairs.source >= self.end
-            elif follows:
-                self._keeps_up = True
+            elif self.has_open_transaction and self._looked_behind != self.end:
+                yield from scheduler.in_turn(self._look_behind_transaction())
+            elif follows or self._waits:
+                self._keeps_up = follows
                 yield scheduler.pause()
                 latest = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
-                self.end = max(self.end, latest)
+                if latest > self.end:
+                    # The records that were held back have to arrive before it has caught up.
+                    self._keeps_up = self._keeps_up and not self.is_held_back
+                    self.end, self.is_held_back = latest, False
             else:
                 return
             yield from self._save_if_due()
+
+    def _look_behind_transaction(self) -> Work[None]:
+        behind = has_committed(self.source, self.tp, self.end, self._high_watermark)
+        self.is_held_back, self._looked_behind = (yield from behind), self.end
+        if self._waits_until_ms is None:
+            self._waits_until_ms = self._scheduler.now_ms + TRANSACTION_WAIT_MS
 
     def _look_at_target(self) -> Work[None]:
         assert self.pairs is not None
@@ -207,7 +237,7 @@ class PartitionCopy:
         self.is_certain = True
 
     def _copy_some(self, pairs: Pairs) -> Work[None]:
-        packer = Packer(self._bytes_max)
+        packer = Packer(min(self._bytes_max, self.target.produce_bytes_max))
         try:
             yield from self._copy_into(packer, pairs)
         except Stopped:
@@ -268,6 +298,8 @@ class PartitionCopy:
         if self._failing_since_ms is None:
             self._failing_since_ms = now_ms
         is_late = self.target.gives_up and now_ms - self._failing_since_ms > GIVE_UP_MS
+        if is_late and code == ErrorCode.NETWORK_EXCEPTION:
+            message = f"it closes the connection, perhaps because {size:,} bytes are too many"
         if is_late or code not in TEMPORARY | OVERTAKEN:
             raise Stopped(
                 f"the target refuses the records from offset {pairs.source} on with"

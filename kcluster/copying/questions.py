@@ -1,11 +1,11 @@
-"""The five requests of a copy. Each joins the questions of several partitions, and has an answer
+"""The requests of a copy. Each joins the questions of several partitions, and has an answer
 with an `error_code` for each of them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from kcluster.client_core.operations import CONSUMER
@@ -43,7 +43,7 @@ class Kind:
     is_for_coordinator: bool = False
 
 
-def _fetch(questions: Questions, ids: Mapping[str, TopicId]) -> Message:
+def _fetch(questions: Questions, ids: Mapping[str, TopicId], isolation_level: int = 1) -> Message:
     topics = [
         fetch.FetchTopic(
             topic=topic,
@@ -58,7 +58,11 @@ def _fetch(questions: Questions, ids: Mapping[str, TopicId]) -> Message:
         for topic, asked in questions.items()
     ]
     return fetch.FetchRequest(
-        max_wait_ms=500, min_bytes=1, max_bytes=REQUEST_BYTES, isolation_level=1, topics=topics
+        max_wait_ms=500,
+        min_bytes=1,
+        max_bytes=REQUEST_BYTES,
+        isolation_level=isolation_level,
+        topics=topics,
     )
 
 
@@ -142,6 +146,8 @@ _READ: Final = "read the topic"
 _COMMIT: Final = f"read the topic as the group {GROUP}, in which the copy saves its progress"
 
 FETCH: Final = Kind(_READ, 13, _fetch, _fetched, REQUEST_BYTES // FETCH_BYTES, has_records=True)
+FETCH_UNCOMMITTED: Final = replace(FETCH, build=lambda questions, ids: _fetch(questions, ids, 0))
+FETCHES: Final = (FETCH, FETCH_UNCOMMITTED)
 PRODUCE: Final = Kind("write to the topic", 13, _produce, _produced, has_records=True)
 LIST: Final = Kind(_READ, 7, lambda questions, _: _list(questions, 0), _of_topics)
 LIST_COMMITTED: Final = Kind(_READ, 7, lambda questions, _: _list(questions, 1), _of_topics)

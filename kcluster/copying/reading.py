@@ -10,11 +10,12 @@ from typing import Final
 from kcluster.client_core.aborted_batches import AbortedBatches
 from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.copying.link import Link
-from kcluster.copying.questions import FETCH, LIST
+from kcluster.copying.questions import FETCH, FETCH_UNCOMMITTED, LIST
 from kcluster.copying.task import TopicTask
 from kcluster.copying.work import Call, Stopped, Work
 from kcluster.errors import RemoteProtocolError, UsageError
 from kcluster.model import TopicPartition
+from kcluster.wire.markers import read_marker
 from kcluster.wire.records import (
     DELETE_HORIZON,
     LOG_APPEND_TIME,
@@ -27,6 +28,8 @@ from kcluster.wire.records import (
 
 OUT_OF_RANGE_MAX: Final = 20
 """How often a Fetch is repeated whose offset is out of range only in the view of that Fetch."""
+MAGIC_AT: Final = 16
+"""All message formats have their number at this position of a batch."""
 
 
 def digest(record: Record, *, has_time: bool = True) -> int:
@@ -102,6 +105,8 @@ class Reader:
         """The reader ends after this many responses. A negative number means no limit."""
         self.trimmed = 0
         """How many offsets were skipped because they are below the log start offset."""
+        self.log_start = start
+        """The reader has seen nothing that the log has deleted from this offset on."""
         self.absent = 0
         """The sum of `trimmed` and the number of offsets that compaction has removed."""
         self._link, self._tp, self._rule = link, tp, rule
@@ -136,19 +141,12 @@ class Reader:
             if start > self.position:
                 self.trimmed += start - self.position
                 self.absent += start - self.position
-                self.position = start
+                self.position = self.log_start = start
                 return
         else:
             end = (yield link.ask(LIST, tp, LATEST)).offset
             raise Stopped(f"{link.name} has lost records: it ends at {end}, before {self.position}")
-        try:
-            if not (found := list(batches(answer.records))):
-                raise RemoteProtocolError("a batch is too short")
-        except RemoteProtocolError as error:
-            raise Stopped(
-                f"the records of {link.name} from offset {self.position} on are damaged, or have"
-                f" the format of Kafka before 0.11: {error}"
-            ) from None
+        found = _batches(link, self.position, answer.records)
         fetched = found[-1][1].last_offset + 1
         self.fetches_left -= 1
         if not self.fetches_left:
@@ -185,7 +183,7 @@ class Reader:
         self, header: BatchHeader, batch: memoryview, wanted: range | None
     ) -> Iterator[list[Record]]:
         try:
-            for part in read_parts(batch):
+            for part in read_parts(batch, name_errors="surrogateescape"):
                 inside = part if wanted is None else [one for one in part if one.offset in wanted]
                 yield from self._rule.apply(inside)
         except RemoteProtocolError as error:
@@ -195,3 +193,40 @@ class Reader:
         return Stopped(
             f"the batch at offset {header.base_offset} of {self._link.name} is damaged: {why}"
         )
+
+
+def has_committed(link: Link, tp: TopicPartition, start: int, end: int) -> Work[bool]:
+    """Whether there are committed records from `start`, the last stable offset, to before `end`.
+    An open transaction holds them back from the readers above."""
+    producers = set()
+    while start < end and not (answer := (yield link.ask(FETCH_UNCOMMITTED, tp, start))).error_code:
+        for at, header in _batches(link, start, answer.records):
+            start = header.last_offset + 1
+            if header.base_offset >= end:
+                return False
+            if not header.is_transactional:
+                return True
+            if not header.is_control:
+                producers.add(header.producer_id)
+            elif header.producer_id in producers:
+                producers.remove(header.producer_id)
+                marker = read_marker(answer.records[at : at + header.size])
+                if marker is None or marker.is_commit:
+                    return True
+    return start < end
+
+
+def _batches(link: Link, position: int, records: bytes) -> list[tuple[int, BatchHeader]]:
+    """The position and the header of each batch in a response. There is at least one."""
+    if records[MAGIC_AT : MAGIC_AT + 1] in (b"\0", b"\1"):
+        raise Stopped(
+            f"the records of {link.name} from offset {position} on have the message format of Kafka"
+            " before 0.11, which kcluster does not read"
+        )
+    try:
+        if not (found := list(batches(records))):
+            raise RemoteProtocolError("a batch is too short")
+    except RemoteProtocolError as error:
+        text = f"the records of {link.name} from offset {position} on are damaged: {error}"
+        raise Stopped(text) from None
+    return found

@@ -17,11 +17,13 @@ from kcluster.copying.beginning import begin
 from kcluster.copying.comparison import Comparison
 from kcluster.copying.link import PATIENCE, Link
 from kcluster.copying.partition import PartitionCopy
+from kcluster.copying.sampling import sample
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.translation import translate
 from kcluster.copying.work import Call, Scheduler, Stopped, Work
 from kcluster.errors import UsageError
 from kcluster.model import TopicPartition
+from kcluster.wire.records import Record
 
 FINISH_MS: Final = 10_000
 """How long `finish` waits. What it leaves unsaved, the next run finds in the target."""
@@ -90,17 +92,17 @@ class RecordCopy:
         ]
 
     @property
-    def open_transactions(self) -> list[Finding]:
-        """The partitions whose copy ends early, because a transaction was open at the start."""
-        return [
-            Finding(
-                tp,
-                f"the copy ends before offset {each.end}, where a transaction is still open",
-                "the same command copies the rest when the transaction has ended",
-            )
-            for tp, each in self._copies.items()
-            if each.has_open_transaction and not self._follows
-        ]
+    def open_transactions(self) -> dict[TopicPartition, int]:
+        """The partitions whose copy ends at a transaction that was open at first, each with the
+        first offset of that transaction."""
+        copies = [each for each in self._copies.values() if not each.stopped]
+        return {each.tp: each.end for each in copies if each.has_open_transaction}
+
+    @property
+    def held_back(self) -> dict[TopicPartition, int]:
+        """Those of `open_transactions` with committed records behind the transaction."""
+        found = self.open_transactions
+        return {tp: offset for tp, offset in found.items() if self._copies[tp].is_held_back}
 
     # --- what it does
 
@@ -114,6 +116,13 @@ class RecordCopy:
         ]
         self._wait(self._scheduler.together([each.guarded(each.check()) for each in copies]))
         return [each.stopped for each in copies if each.stopped]
+
+    def sample(self, on_record: Callable[[str, Record], object]) -> None:
+        """Only read the oldest and the newest records of some partitions of each topic that has
+        masks, and pass each one on with its topic."""
+        self._wait(self._look())
+        for task in filter(lambda task: task.change, self._tasks):
+            self._wait(sample(self._scheduler, self._source, task, on_record))
 
     def step(self, timeout_ms: int = STEP_MS_MAX) -> Progress:
         """Copy for about this time, or until the copy has caught up."""
@@ -156,7 +165,8 @@ class RecordCopy:
         found: dict[TopicPartition, int] = {}
 
         def one(copy: PartitionCopy, offset: int) -> Work[None]:
-            if self._is_finished and copy.pairs and copy.is_caught_up and not copy.stopped:
+            is_whole = copy.is_caught_up and not (copy.stopped or copy.is_held_back)
+            if self._is_finished and copy.pairs and is_whole:
                 offset = min(offset, copy.pairs.source)
             with contextlib.suppress(Stopped):
                 if (new := (yield from translate(copy, offset))) is not None:

@@ -43,6 +43,10 @@ class Request:
     """The topics of the target get these in place of the values of the source."""
     has_acls: bool = False
     follows: bool = False
+    is_strict: bool = False
+    """Whether each doubt about the masks refuses the copy, and not only a likely mistake."""
+    has_schemas: bool = True
+    """Whether schemas are copied. Masks use the registry of the source in any case."""
 
     @property
     def is_partial(self) -> bool:

@@ -15,7 +15,7 @@ from __future__ import annotations
 import contextlib
 import difflib
 import shlex
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, Self
 
 import msgspec
@@ -23,17 +23,18 @@ import msgspec
 from kcluster import clock
 from kcluster.client.admin import admin_for
 from kcluster.client_core.results import Topic
-from kcluster.copying import groups, rights
+from kcluster.copying import groups, rights, transactions
 from kcluster.copying.groups import GroupResult
-from kcluster.copying.masks import Masks
+from kcluster.copying.masks import Doubt, Masks
 from kcluster.copying.records import RecordCopy
 from kcluster.copying.request import Request, Side
 from kcluster.copying.resuming import DELETE_IT
+from kcluster.copying.schema_follower import SchemaFollower
 from kcluster.copying.schemas import SchemaCopy
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.topics import TopicPlan, Topics, final_options, is_internal
 from kcluster.errors import DENIALS, EXIT_UNKNOWN, EXIT_USAGE, ApiError, ErrorCode, UsageError
-from kcluster.model import counted, first_names, printable
+from kcluster.model import TopicPartition, counted, first_names, printable
 from kcluster.wire.messages.create_acls import AclCreation
 
 STEP_MS: Final = 200
@@ -106,6 +107,10 @@ class Copy:
         self._result = Result()
         self._watcher = Watcher()
         self._told: set[Problem] = set()
+        self._refused_topics: dict[str, list[Problem]] = {}
+        """Why topics that have appeared in the source since the plan are not copied."""
+        self._held_back: set[tuple[TopicPartition, int]] = set()
+        """The open transactions of which a copy that follows has told."""
         self._acls: list[AclCreation] = []
         self._masks = None if request.mask is None else Masks(request.mask, source.registry)
         with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
@@ -127,13 +132,17 @@ class Copy:
         plan, here = self.plan, self._source.topics(internal=True)
         there = {each.name: each for each in self._target.topics()}
         self._refuse_same_cluster(here, there)
-        plan.topics, plan.refusals = self._plan_topics(self._chosen(here), there)
+        plan.topics, plan.refusals = self._plan_topics(self._chosen(here), there, plan.notes)
+        if not plan.topics:
+            plan.notes.append(Problem("topics", "the source has none that this user may describe"))
         self._schemas = self._plan_schemas()
         if self._schemas is not None:
             plan.schemas = self._schemas.lines()
             plan.refusals += [Problem("schemas", text) for text in self._schemas.conflicts]
         if self._masks is not None:
             plan.masks = self._masks.lines()
+            names = [each.name for each in here], [each.name for each in plan.topics]
+            self._sort_doubts(self._masks.table_doubts(*names), plan.refusals, plan.notes)
         if self._request.is_partial:
             text = "not copied with a part of the records, so programs can read all of that part"
             plan.notes.append(Problem("groups", text))
@@ -179,22 +188,38 @@ class Copy:
         return [known[name] for name in names]
 
     def _plan_topics(
-        self, topics: list[Topic], there: dict[str, Topic]
+        self, topics: list[Topic], there: dict[str, Topic], warnings: list[Problem]
     ) -> tuple[list[TopicPlan], list[Problem]]:
-        """The plans of these topics, and why some of them cannot be copied."""
+        """The plans of these topics, and why some of them cannot be copied. Doubts about their
+        masks that do not refuse them are added to `warnings`."""
         plans = [self._topics.plan(each, there.get(each.name)) for each in topics]
         reasons = {each.name: each.refusal for each in plans if each.refusal}
         refusals = [Problem(name, text) for name, text in reasons.items()]
         with self._records([each for each in plans if not each.refusal]) as records:
             foreign = records.foreign()
+            if self._masks is not None:
+                records.sample(self._masks.try_record)
         for each in foreign:
             if each.tp.topic not in reasons:
                 reasons[each.tp.topic] = each.text
                 refusals.append(self._problem(each))
+        if self._masks is not None:
+            names = [each.name for each in plans if not each.refusal]
+            self._sort_doubts(self._masks.doubts(names), refusals, warnings)
         return plans, refusals
+
+    def _sort_doubts(
+        self, doubts: Iterable[Doubt], refusals: list[Problem], warnings: list[Problem]
+    ) -> None:
+        for each in doubts:
+            refuses = each.is_mistake or self._request.is_strict
+            (refusals if refuses else warnings).append(Problem(each.topic, each.text, each.hint))
 
     def _plan_schemas(self) -> SchemaCopy | None:
         one, other = self._from.registry, self._to.registry
+        if not self._request.has_schemas:
+            self.plan.notes.append(Problem("schemas", "not copied, as --no-schemas says"))
+            return None
         if one is not None and other is not None and one.url != other.url:
             return SchemaCopy(one, other, self._request.topics or None)
         if one is not None and other is None:
@@ -267,32 +292,50 @@ class Copy:
                 self._topics.open(each)
             if not self._request.follows or self._follow():
                 self._complete()
+        if self._masks is not None:
+            notes = self._masks.notes([each.name for each in self.plan.topics])
+            self._result.notes += [Problem(name, text) for name, text in notes]
         return self._result
 
     def _follow(self) -> bool:
         """Copy until the watcher wants the end. Returns whether the copy had caught up by then."""
         has_caught_up, due = False, 0.0
-        while not self._watcher.wants_end():
-            with self._records(self.plan.topics, follows=True) as records:
-                for _ in self._steps(records):
-                    if records.is_caught_up and not has_caught_up:
-                        has_caught_up, due = True, 0.0
-                        self._write_acls()
-                        self._tell(Problem("records", "all are copied, and new ones follow"))
-                    if self._watcher.wants_end():
-                        break
-                    if clock.monotonic() >= due:
-                        has_new_topics = self._look_again(records)
-                        due = clock.monotonic() + LOOK_AGAIN_S
-                        if has_new_topics:
+        with SchemaFollower(self._schemas, LOOK_AGAIN_S) as schemas:
+            while not self._watcher.wants_end():
+                with self._records(self.plan.topics, follows=True) as records:
+                    for _ in self._steps(records):
+                        if records.is_caught_up and not has_caught_up:
+                            has_caught_up, due = True, 0.0
+                            self._write_acls()
+                        if self._watcher.wants_end():
                             break
-                records.finish()
+                        if clock.monotonic() >= due:
+                            has_new_topics = self._look_again(records, schemas)
+                            due = clock.monotonic() + LOOK_AGAIN_S
+                            if has_new_topics:
+                                break
+                        if records.is_caught_up:
+                            self._tell_caught_up(records)
+                    records.finish()
         return has_caught_up
 
-    def _look_again(self, records: RecordCopy) -> bool:
+    def _tell_caught_up(self, records: RecordCopy) -> None:
+        """Users stop their programs when they read that all records are copied."""
+        held_back = records.held_back
+        if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
+            self._held_back.update(new.items())
+            for each in transactions.findings(self._source, self._from, new, is_held_back=True):
+                self._tell(self._problem(each))
+        if not held_back:
+            copied = "those of the other partitions" if records.stopped else "all"
+            self._tell(Problem("records", f"{copied} are copied, and new ones follow"))
+
+    def _look_again(self, records: RecordCopy, schemas: SchemaFollower) -> bool:
         """Copy what is new apart from records. Returns whether the plan has got more topics."""
         count = len(self.plan.topics)
-        for each in self._write_schemas():
+        if error := schemas.error:
+            self._tell(Problem("schemas", f"{error.what}: {error.why}"))
+        for each in self._schema_notes():
             self._tell(each)
         try:
             self._add_new()
@@ -315,14 +358,18 @@ class Copy:
 
     def _add_topic(self, topic: Topic) -> None:
         there = {each.name: each for each in self._target.topics()}
-        [plan], refusals = self._plan_topics([topic], there)
+        warnings: list[Problem] = []
+        [plan], refusals = self._plan_topics([topic], there, warnings)
+        self._refused_topics[topic.name] = refusals
         for each in refusals:
-            self._differs(each)
+            self._tell(Problem(each.subject, f"this new topic is not copied: {each.text}"))
         if not refusals:
+            unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
             self._topics.open(plan)
             self.plan.topics.append(plan)
-            for text in ("this new topic is copied, too", *plan.notes):
-                self._tell(Problem(plan.name, text))
+            texts = (f"this new topic is copied, too{unmasked}", *plan.notes)
+            for each in (*(Problem(plan.name, text) for text in texts), *warnings):
+                self._tell(each)
 
     def _complete(self) -> None:
         """Copy up to the present ends, and do everything that comes after the records."""
@@ -338,22 +385,28 @@ class Copy:
             if not is_caught_up:
                 return
             result.differences += self._write_schemas()
+            result.notes += self._schema_notes()
             differences = records.compare(self._watcher.compared)
             result.differences += map(
                 self._problem, (*records.stopped, *records.gaps, *differences)
             )
-            result.notes += map(self._problem, records.open_transactions)
+            self._report_transactions(records)
             self._write_groups(records)
         result.differences += [
             Problem(f"group {each.name}", each.note) for each in result.groups if each.is_missing
         ]
         self._close_topics()
         self._write_acls()
-        if self._masks is not None:
-            result.notes += [
-                Problem("masks", f"{rule} has matched nothing") for rule in self._masks.unused()
-            ]
+        result.differences += [each for some in self._refused_topics.values() for each in some]
         result.is_complete = True
+
+    def _report_transactions(self, records: RecordCopy) -> None:
+        held_back = records.held_back
+        others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
+        found = transactions.findings(self._source, self._from, held_back, is_held_back=True)
+        self._result.differences += map(self._problem, found)
+        found = transactions.findings(self._source, self._from, others, is_held_back=False)
+        self._result.notes += map(self._problem, found)
 
     def _steps(self, records: RecordCopy) -> Iterator[None]:
         result = self._result
@@ -377,6 +430,10 @@ class Copy:
             return [Problem("schemas", f"{error.what}: {error.why}")]
         return []
 
+    def _schema_notes(self) -> list[Problem]:
+        notes = [] if self._schemas is None else self._schemas.later_notes()
+        return [Problem("schemas", text) for text in notes]
+
     def _write_groups(self, records: RecordCopy) -> None:
         if not self._request.is_partial:
             now = self._read_groups(self._tell)
@@ -388,7 +445,11 @@ class Copy:
         subjects = {each.subject for each in self._result.differences}
         for plan in self.plan.topics:
             if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):
-                self._result.notes += [Problem(plan.name, x) for x in self._topics.close(plan)]
+                notes, difference = self._topics.close(plan)
+                self._result.notes += [Problem(plan.name, each) for each in notes]
+                if difference:
+                    hint = "create the topic in the target with these settings, and copy it again"
+                    self._result.differences.append(Problem(plan.name, difference, hint))
             elif words := final_options(plan):
                 text = "it differs, so the target keeps it without retention and compaction"
                 hint = self._to.hint(f"topic alter {plan.name} {shlex.join(words)}")

@@ -18,15 +18,31 @@ UNLIMITED: Final = str(2**63 - 1)
 MAX_BYTES: Final = "max.message.bytes"
 MIN_ISR: Final = "min.insync.replicas"
 
+POLICY: Final = "cleanup.policy"
+RETENTION: Final[tuple[str, ...]] = ("retention.ms", "retention.bytes")
+TIMESTAMP_LIMITS: Final = (
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.difference.max.ms",
+)
+"""Kafka has the first two from 3.6 on, and the last one before 4.0 (KIP-937)."""
+
 OPEN: Final = {
-    "cleanup.policy": "delete",
-    "retention.ms": "-1",
-    "retention.bytes": "-1",
+    POLICY: "delete",
+    **dict.fromkeys(RETENTION, "-1"),
     "message.timestamp.type": "CreateTime",
-    "message.timestamp.before.max.ms": UNLIMITED,
-    "message.timestamp.after.max.ms": UNLIMITED,
+    **dict.fromkeys(TIMESTAMP_LIMITS, UNLIMITED),
 }
 """With these values, a topic accepts and keeps every record as it is."""
+
+CLEANUP_DEFAULTS: Final = {
+    POLICY: "delete",
+    "retention.ms": "604800000",
+    "retention.bytes": "-1",
+    "min.compaction.lag.ms": "0",
+    "delete.retention.ms": "86400000",
+}
+"""These settings decide which records a topic keeps. The values are Kafka's defaults."""
 
 EFFECTIVE: Final = frozenset({
     *OPEN, MAX_BYTES, "delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms",
@@ -49,7 +65,7 @@ def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) 
         for each in source
         if each.value is not None and each.name not in OF_BROKERS
         if each.source == "topic"
-        or (each.name in EFFECTIVE and each.value != defaults.get(each.name))
+        or (each.name in EFFECTIVE and each.value != _value(defaults, each.name))
     } | given
 
 
@@ -57,12 +73,36 @@ def during(last: Values, present: Mapping[str, str], given: Values) -> Values:
     """The settings that a topic has while it is copied. `last` is the result of `final`, and
     `present` has the values that the topic has in the target, or would have by default."""
     values = {name: value for name, value in last.items() if name not in OPEN}
-    # Kafka before 3.6 has this limit in place of the two in OPEN (KIP-937).
-    values.pop("message.timestamp.difference.max.ms", None)
     # Old records may be larger than the source allows today.
     if MAX_BYTES not in given and number(values, MAX_BYTES) < number(present, MAX_BYTES):
         values.pop(MAX_BYTES, None)
-    return values | {name: value for name, value in OPEN.items() if present.get(name) != value}
+    return values | {name: value for name, value in OPEN.items() if _value(present, name) != value}
+
+
+def _value(values: Mapping[str, str], name: str) -> str | None:
+    """The value of a setting in the target. A limit that its version of Kafka lacks is no limit."""
+    is_lacking = name in TIMESTAMP_LIMITS and not values.keys().isdisjoint(TIMESTAMP_LIMITS)
+    return values.get(name, UNLIMITED if is_lacking else None)
+
+
+def unprotected(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[str]:
+    """The settings by which a topic with the values `actual` would clean up otherwise than with the
+    values `wanted`, so that it may lose records."""
+    wanted = CLEANUP_DEFAULTS | {**actual, **wanted}
+    actual = CLEANUP_DEFAULTS | {**actual}
+    limits = [*RETENTION] if deletes(wanted) else []
+    if "compact" in policies(wanted):
+        limits += ["min.compaction.lag.ms", "delete.retention.ms"]
+    names = [POLICY] if policies(wanted) != policies(actual) else []
+    for name in limits:
+        ours, theirs = number(wanted, name), number(actual, name)
+        if theirs >= 0 and not 0 <= ours <= theirs:
+            names.append(name)
+    return names
+
+
+def policies(values: Mapping[str, str]) -> set[str]:
+    return {each.strip() for each in values.get(POLICY, "delete").split(",")}
 
 
 def number(values: Mapping[str, str], name: str) -> int:
@@ -77,4 +117,4 @@ def retention_ms(values: Mapping[str, str]) -> int:
 
 
 def deletes(values: Mapping[str, str]) -> bool:
-    return "delete" in values.get("cleanup.policy", "delete")
+    return "delete" in policies(values)

@@ -6,10 +6,9 @@ which settings it refuses.
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Final, TypeVar
 
 import msgspec
@@ -20,14 +19,20 @@ from kcluster.client_core.admin import Operation, Pause
 from kcluster.client_core.results import Config, Topic
 from kcluster.copying import settings
 from kcluster.copying.request import Request
-from kcluster.copying.settings import MIN_ISR, Values
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.copying.settings import MIN_ISR, POLICY, RETENTION, Values
+from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.model import TopicPartition, counted, time_text
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import incremental_alter_configs as ac
 
 PROBE: Final = "kcluster-copy-defaults"
 """The name of a topic that is never created. Validating it shows the defaults of the target."""
+
+UNKNOWN: Final = "its default"
+"""This stands for a default that the target does not tell."""
+
+SHOWN_MS: Final = 10_000
+"""How long the target has to show a setting that it has accepted."""
 
 V = TypeVar("V")
 
@@ -48,6 +53,9 @@ class TopicPlan(msgspec.Struct):
     """What the topic gets when the copy is complete."""
     settings_reset: list[str] = []
     """These settings get the target's defaults again when the copy is complete."""
+    settings_unprotected: Values = {}
+    """The target refuses these settings, without which its cleanup may delete records that the
+    source keeps. So the topic gets no retention and no compaction."""
     notes: list[str] = []
     refusal: str = ""
     """Why the topic cannot be copied."""
@@ -88,6 +96,7 @@ class Topics:
         try:
             defaults = self._defaults if there else self._plan_replicas(plan, topic)
         except ApiError as error:
+            _raise_if_temporary(error)
             plan.refusal = f"the target does not create it: {_reason(error)}"
             return plan
         self._plan_records(plan, self._plan_settings(plan, defaults))
@@ -117,9 +126,11 @@ class Topics:
     @functools.cached_property
     def _defaults(self) -> Values:
         """The defaults of the target's topics; none if it does not tell them."""
-        with contextlib.suppress(ApiError):
+        try:
             return _values(self._validate_new(TopicPlan(PROBE, "", 1, -1, 0), {}))
-        return {}
+        except ApiError as error:
+            _raise_if_temporary(error)
+            return {}
 
     def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
         """Choose the settings. Returns the values that are in effect after the copy."""
@@ -147,11 +158,25 @@ class Topics:
         first = {name: value for name, value in first.items() if value != present.get(name)}
         plan.settings_during = self._accepted(plan, first)
         plan.settings = self._accepted(plan, last)
+        refused = {name: value for name, value in last.items() if name not in plan.settings}
+        if limited := [x for x in RETENTION if x in first and x not in plan.settings_during]:
+            # The target cannot keep all records, so from the start it cleans up as the source does.
+            plan.settings_during.pop(POLICY, None)
+            cleanup = {x: plan.settings[x] for x in (POLICY, *RETENTION) if x in plan.settings}
+            plan.settings_during = cleanup | plan.settings_during
+            refused |= {name: first[name] for name in limited if source is None}
+        during = present | plan.settings_during
         if source is not None:
-            opened = own | plan.settings_during.keys()
-            plan.settings_reset = sorted((opened & settings.OPEN.keys()) - plan.settings.keys())
-        reset = {name: defaults.get(name, "its default") for name in plan.settings_reset}
-        after = present | plan.settings_during | reset | plan.settings
+            opened = (own | plan.settings_during.keys()) & settings.OPEN.keys()
+            stay = {name for name, value in last.items() if value == during.get(name)}
+            plan.settings_reset = sorted(opened - stay - plan.settings.keys())
+        reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
+        after = during | reset | plan.settings
+        known = {name: value for name, value in after.items() if value != UNKNOWN}
+        if names := [name for name in settings.unprotected(refused, known) if name in refused]:
+            plan.settings_unprotected = {name: refused[name] for name in names}
+            plan.notes.append(_unprotected(plan.settings_unprotected, "refuses"))
+            after |= {name: during[name] for name in (POLICY, *RETENTION) if name in during}
         plan.notes += [
             f"{name} changes from {present[name]} to {after[name]} in the target"
             for name in sorted(own)
@@ -185,9 +210,15 @@ class Topics:
         plan.offsets = since(ops.EARLIEST)
         if age_ms < 0 or not plan.offsets:
             return
-        selected = plan.offsets if chosen.since_ms is None else since(max(0, chosen.since_ms))
-        selected = min(selected, chosen.last or selected)
-        old = selected - since(max(0, int(time.time() * 1000) - age_ms))
+        try:
+            selected = plan.offsets if chosen.since_ms is None else since(max(0, chosen.since_ms))
+            selected = min(selected, chosen.last or selected)
+            old = selected - since(max(0, int(time.time() * 1000) - age_ms))
+        except ApiError as error:
+            if error.code is not ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT:
+                raise
+            plan.notes.append("its message format is that of Kafka before 0.11, and is not copied")
+            return
         retention, keep = f"the retention of {time_text(age_ms)}", "-X retention.ms=-1 keeps them"
         if old > 0:
             plan.notes.append(
@@ -246,21 +277,75 @@ class Topics:
         plan.partitions = count
         self._target.do(_known(plan))
 
-    def close(self, plan: TopicPlan) -> list[str]:
-        """Give a topic its final settings. Returns a sentence for each one that is refused."""
+    def close(self, plan: TopicPlan) -> tuple[list[str], str]:
+        """Give a topic its final settings, and retention only when it has all that protects its
+        records. Returns a sentence for each setting that is refused, and why the topic has not got
+        its cleanup, if it has not."""
 
         def alter(some: Mapping[str, str | None]) -> None:
             changes = {name: value for name, value in some.items() if value is not None}
             self._target.alter_configs(plan.name, changes, sorted(some.keys() - changes.keys()))
 
-        if "," in plan.settings.get("cleanup.policy", ""):
-            # Confluent Cloud changes from delete to both policies only by way of compact.
-            _refused({"cleanup.policy": "compact"}, alter)
         values: dict[str, str | None] = {**dict.fromkeys(plan.settings_reset), **plan.settings}
-        return [
-            f"the target refuses {name}={values[name] or 'its default'}: {_reason(error)}"
-            for name, error in _refused(values, alter).items()
+        policy = {name: values.pop(name) for name in [POLICY] if name in values}
+        retention = {name: values.pop(name) for name in RETENTION if name in values}
+        refused = _refused(values, alter)
+        lacking = plan.settings_unprotected or self._lacking(plan, [*values], refused)
+        if not lacking:
+            if "," in plan.settings.get(POLICY, ""):
+                # Confluent Cloud changes from delete to both policies only by way of compact.
+                _refused({POLICY: "compact"}, alter)
+            refused |= _refused(policy, alter)
+            lacking = self._lacking(plan, [*policy], refused)
+        if not lacking:
+            refused |= _refused(retention, alter)
+            lacking = self._lacking(plan, [*retention], refused)
+        values |= policy | retention
+        notes = [
+            f"the target refuses {name}={values[name] or UNKNOWN}: {_reason(error)}"
+            for name, error in refused.items()
         ]
+        return notes, _unprotected(lacking, "has not taken") if lacking else ""
+
+    def _lacking(self, plan: TopicPlan, names: list[str], refused: Container[str]) -> Values:
+        """Those of these final settings that protect records and are not in effect. A service may
+        also accept a setting and ignore it, so the settings are read again."""
+        wanted = {x: plan.settings[x] for x in names if x in plan.settings}
+        lacking = {x: wanted[x] for x in wanted if x in settings.CLEANUP_DEFAULTS and x in refused}
+
+        def shown() -> Operation[None]:
+            nonlocal lacking
+            while True:
+                actual = {
+                    each.name: each.value or "" for each in (yield from ops.configs(plan.name))
+                }
+                names = settings.unprotected(plan.settings, actual)
+                lacking = {name: wanted[name] for name in names if name in wanted}
+                if all(name in refused for name in lacking):
+                    return
+                yield Pause(why=f"the target does not show the new settings of {plan.name} yet")
+
+        if not wanted.keys().isdisjoint(settings.CLEANUP_DEFAULTS):
+            try:
+                self._target.do(shown(), SHOWN_MS)
+            except ApiError as error:
+                if not lacking:
+                    _raise_if_temporary(error)
+        return lacking
+
+
+def _unprotected(values: Values, verb: str) -> str:
+    listed = " ".join(f"{name}={value}" for name, value in values.items())
+    return (
+        f"the target {verb} {listed}, and may lose records without that; the copy switches on no"
+        " retention there"
+    )
+
+
+def _raise_if_temporary(error: ApiError) -> None:
+    """An error that has lasted until the request's timeout does not say what the target allows."""
+    if error.code in RETRIABLE:
+        raise error
 
 
 def _refused(
@@ -269,9 +354,12 @@ def _refused(
     """Try settings together, and if that fails, one by one. Returns why each one is refused.
 
     Each is tried with those that were accepted, since some values limit others."""
-    with contextlib.suppress(ApiError):
+    try:
         if values:
             attempt(dict(values))
+    except ApiError as error:
+        _raise_if_temporary(error)
+    else:
         return {}
     accepted: dict[str, V] = {}
     refused = {}
@@ -280,8 +368,7 @@ def _refused(
             attempt({**accepted, name: value})
             accepted[name] = value
         except ApiError as error:
-            if error.code is ErrorCode.REQUEST_TIMED_OUT:
-                raise
+            _raise_if_temporary(error)
             refused[name] = error
     return refused
 
@@ -298,8 +385,7 @@ def _configs(admin: Admin, topic: str) -> list[Config] | None:
     try:
         return admin.configs(topic)
     except ApiError as error:
-        if error.code is ErrorCode.REQUEST_TIMED_OUT:
-            raise
+        _raise_if_temporary(error)
         return None
 
 

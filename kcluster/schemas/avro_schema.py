@@ -6,10 +6,11 @@ stores that text and derives the GUID of a schema from it.
 
 from __future__ import annotations
 
+import functools
 import json
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from decimal import Decimal
 from typing import Any
 
@@ -17,7 +18,7 @@ from kcluster.schemas import avro_values
 from kcluster.schemas.avro_compatibility import incompatibilities
 from kcluster.schemas.avro_logical_types import logical_type
 from kcluster.schemas.avro_types import PRIMITIVES, Field, Parser, Type, check_depth, listed
-from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType
+from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaField, SchemaType
 
 
 class AvroSchema(Schema):
@@ -65,6 +66,22 @@ class AvroSchema(Schema):
 
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
         return avro_values.encode(self._root, value)
+
+    def fields(self) -> Iterator[SchemaField]:
+        return _fields(self._root)
+
+
+def _fields(node: Type) -> Iterator[SchemaField]:
+    for inner in node.inner:
+        if node.kind == "map":
+            yield SchemaField("*", functools.partial(_fields, inner))
+        else:
+            yield from _fields(inner)
+    for name, each in node.fields.items():
+        branches = each.type.inner if each.type.kind == "union" else [each.type]
+        kinds = " ".join(sorted({branch.kind for branch in branches} - {"null"}))
+        inside = functools.partial(_fields, each.type)
+        yield SchemaField(name, inside, frozenset({name, *each.aliases}), kinds)
 
 
 class _Printer:

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import functools
+from collections.abc import Iterator, Mapping
 from decimal import Decimal
 
 from kcluster.schemas import json_text
 from kcluster.schemas.json_comparison import incompatibilities
-from kcluster.schemas.json_nodes import Document, Graph
-from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, imported
+from kcluster.schemas.json_nodes import Document, Graph, Node
+from kcluster.schemas.schema import (
+    InvalidSchema,
+    InvalidValue,
+    Schema,
+    SchemaField,
+    SchemaType,
+    imported,
+)
 
 
 class JsonSchema(Schema):
@@ -60,6 +68,34 @@ class JsonSchema(Schema):
         # The registry encodes nothing, and so it saves the 8 MiB of the library that validates.
         imported(self.type, "json_validation").validate(self._graph, text)
         return text.encode()
+
+    def fields(self) -> Iterator[SchemaField]:
+        return _fields(self._graph.root)
+
+
+def _fields(start: Node) -> Iterator[SchemaField]:
+    for node in _alternatives(start):
+        named = dict(node.get("properties", {}))
+        if (others := node.get("additionalProperties")) is not None and "not" not in others:
+            named["*"] = others
+        for name, each in named.items():
+            given = [one.get("type", []) for one in _alternatives(each)]
+            types = {kind for one in given for kind in ([one] if isinstance(one, str) else one)}
+            kinds = " ".join(sorted(types - {"null"})) or "any"
+            yield SchemaField(name, functools.partial(_fields, each), type=kinds)
+
+
+def _alternatives(start: Node) -> list[Node]:
+    """The subschemas that can describe the value of this one, or the items of that value."""
+    nodes, known = [start], {id(start)}
+    for node in nodes:
+        lists = (node.get(word, ()) for word in ("allOf", "anyOf", "oneOf", "prefixItems"))
+        single = (node.target, *map(node.get, ("items", "then", "else")))
+        for each in (*single, *(one for some in lists for one in some)):
+            if each is not None and id(each) not in known:
+                known.add(id(each))
+                nodes.append(each)
+    return nodes
 
 
 def _read(text: str) -> object:

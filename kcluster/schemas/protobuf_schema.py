@@ -12,11 +12,12 @@ import base64
 import functools
 import graphlib
 import importlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, cast
 
 import google.type
 from google.protobuf import json_format
+from google.protobuf.descriptor import Descriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError, Message
@@ -39,6 +40,7 @@ from kcluster.schemas.schema import (
     InvalidSchema,
     InvalidValue,
     Schema,
+    SchemaField,
     SchemaType,
 )
 from kcluster.wire import varint
@@ -75,6 +77,7 @@ _CONFLUENT_TEXTS: Final = {
 }
 _BUILT_IN: Final = frozenset({*_GOOGLE_MODULES, *_CONFLUENT_TEXTS})
 """The files that a schema can import without a reference."""
+_OWN_FILE: Final = "kcluster-schema"
 
 
 class ProtobufSchema(Schema):
@@ -159,7 +162,7 @@ class ProtobufSchema(Schema):
     def _new_pool(self) -> DescriptorPool:
         pool = DescriptorPool()
         try:
-            for file in (*self._imported, _named(self._file, "kcluster-schema")):
+            for file in (*self._imported, _named(self._file, _OWN_FILE)):
                 pool.AddSerializedFile(file.SerializeToString())
         except TypeError as error:
             raise InvalidSchema(str(error)) from None
@@ -217,6 +220,14 @@ class ProtobufSchema(Schema):
         except Exception as error:  # the library raises many kinds for a wrong value
             raise InvalidValue(f"the value is no {name}: {' '.join(str(error).split())}") from None
 
+    def fields(self) -> Iterator[SchemaField]:
+        """The fields of the outermost message types, except those that are part of another one."""
+        types = list(self._pool.FindFileByName(_OWN_FILE).message_types_by_name.values())
+        parts = {x.message_type for each in types for x in each.fields if x.message_type != each}
+        roots = [each for each in types if each not in parts] or types
+        for root in roots:
+            yield from _fields(root, root.name if len(roots) > 1 else "")
+
     def _new_message(self, path: list[int]) -> Message:
         if not self._is_compiled:
             raise InvalidValue(f"the schema is invalid: {self.flaw}")
@@ -241,6 +252,19 @@ class ProtobufSchema(Schema):
                 return path
         known = ", ".join(each.name for each in self._file.message_type[:20]) or "none"
         raise InvalidValue(f"the schema has no message type {message!r}; it has {known}")
+
+
+def _fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField]:
+    """`owner` tells the numbers of this message type from those of the others beside it."""
+    if message is None or message.full_name.startswith("google.protobuf."):
+        return  # These types have their own forms in JSON, such as the text of a Timestamp.
+    if message.GetOptions().map_entry:
+        values = message.fields_by_name["value"].message_type
+        yield SchemaField("*", functools.partial(_fields, values))
+        return
+    for each in message.fields:
+        inside = functools.partial(_fields, each.message_type)
+        yield SchemaField(each.name, inside, frozenset({f"{owner} {each.number}"}))
 
 
 def _read(text: str) -> Source | FileDescriptorProto:

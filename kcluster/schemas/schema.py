@@ -12,9 +12,9 @@ import enum
 import importlib
 import shlex
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from types import ModuleType
-from typing import ClassVar, Final
+from typing import ClassVar, Final, NamedTuple
 
 from kcluster.errors import KclusterError, UsageError
 
@@ -37,6 +37,18 @@ class InvalidSchema(KclusterError):
 
 class InvalidValue(KclusterError):
     """A value, or its bytes, does not fit a schema. The message says where and why."""
+
+
+class SchemaField(NamedTuple):
+    """A field of the values of a schema. The entries of a map have the name `*`."""
+
+    name: str
+    inside: Callable[[], Iterable[SchemaField]]
+    """Returns the fields of its value, or of its items. A recursive type has them without end."""
+    marks: frozenset[str] = frozenset()
+    """The field has one of these in each version, under any name: an alias, or its number."""
+    type: str = ""
+    """The name of its type, in formats that let a field be renamed without a mark."""
 
 
 class Schema(abc.ABC):
@@ -82,6 +94,10 @@ class Schema(abc.ABC):
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
         """The inverse of `decode`. Protobuf takes the message type from its name `message`, else
         from `like`, which is earlier data, else it takes the first. Raises InvalidValue."""
+
+    @abc.abstractmethod
+    def fields(self) -> Iterable[SchemaField]:
+        """The outermost fields that a value can have. The branches of a union can repeat a name."""
 
 
 def violations(level: str, new: Schema, old: Schema, version: int) -> list[str]:

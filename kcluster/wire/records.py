@@ -323,7 +323,7 @@ class BatchBuilder:
 def _headers(headers: Sequence[Header]) -> bytes:
     parts = [varint.signed(len(headers))]
     for name, value in headers:
-        encoded = name.encode()
+        encoded = name.encode("utf-8", "surrogateescape")
         parts += (varint.signed(len(encoded)), encoded)
         parts.append(b"\x01" if value is None else varint.signed(len(value)) + value)
     return b"".join(parts)
@@ -378,28 +378,33 @@ def read_records(batch: Buffer, position: int = 0, limit: int | None = None) -> 
 
 
 def read_parts(
-    batch: Buffer, position: int = 0, limit: int | None = None
+    batch: Buffer, position: int = 0, limit: int | None = None, name_errors: str = "replace"
 ) -> Iterator[list[Record]]:
     """The records of a batch, as `read_records` returns them, in parts. For a batch that is large
-    after decompression, only one part at a time is in memory."""
-    return (records for records, _ in read_sized_parts(batch, position, limit))
+    after decompression, only one part at a time is in memory.
+
+    `name_errors` handles header names that are not UTF-8. With "surrogateescape", `BatchBuilder`
+    writes the same bytes again."""
+    return (records for records, _ in read_sized_parts(batch, position, limit, name_errors))
 
 
 def read_sized_parts(
-    batch: Buffer, position: int = 0, limit: int | None = None
+    batch: Buffer, position: int = 0, limit: int | None = None, name_errors: str = "replace"
 ) -> Iterator[tuple[list[Record], int]]:
     """The parts of `read_parts`, each with its size in bytes after decompression."""
     header, packed = packed_records(batch, position)
     for body, count in record_parts(packed, header.compression, header.record_count, limit):
-        yield read_part(header, body, count), len(body)
+        yield read_part(header, body, count, name_errors), len(body)
 
 
-def read_part(header: BatchHeader, body: bytes, count: int) -> list[Record]:
+def read_part(
+    header: BatchHeader, body: bytes, count: int, name_errors: str = "replace"
+) -> list[Record]:
     """Decode `count` decompressed records of a batch, which must fill `body`."""
     if not 0 <= count * LEAST_RECORD_BYTES <= len(body):
         raise RemoteProtocolError(f"{count} records in {len(body)} bytes")
     try:
-        records, at = _read_all(header, body, count)
+        records, at = _read_all(header, body, count, name_errors)
     except IndexError:
         raise RemoteProtocolError("a record is cut short") from None
     if at != len(body):
@@ -407,7 +412,9 @@ def read_part(header: BatchHeader, body: bytes, count: int) -> list[Record]:
     return records
 
 
-def _read_all(header: BatchHeader, body: bytes, count: int) -> tuple[list[Record], int]:
+def _read_all(
+    header: BatchHeader, body: bytes, count: int, name_errors: str
+) -> tuple[list[Record], int]:
     """(records, position after them).
 
     This is the hot path of consumers. Varints of one and two bytes are read without function calls,
@@ -473,7 +480,7 @@ def _read_all(header: BatchHeader, body: bytes, count: int) -> tuple[list[Record
             value, at = _field(body, at, stop)
         headers: Sequence[Header] = ()
         if body[at]:
-            headers, at = _read_headers(body, at, stop)
+            headers, at = _read_headers(body, at, stop, name_errors)
         else:
             at += 1
         if at != stop:
@@ -498,7 +505,7 @@ def packed_records(batch: Buffer, position: int) -> tuple[BatchHeader, memoryvie
     return header, view[position + HEADER_BYTES : position + header.size]
 
 
-def _read_headers(body: bytes, at: int, stop: int) -> tuple[list[Header], int]:
+def _read_headers(body: bytes, at: int, stop: int, errors: str) -> tuple[list[Header], int]:
     count, at = varint.read_signed(body, at)
     if not 0 < count <= (stop - at) // 2:
         raise RemoteProtocolError(f"{count} headers in a record")
@@ -508,7 +515,7 @@ def _read_headers(body: bytes, at: int, stop: int) -> tuple[list[Header], int]:
         if name is None:
             raise RemoteProtocolError("a record header without a name")
         content, at = _field(body, at, stop)
-        headers.append((name.decode(errors="replace"), content))
+        headers.append((name.decode("utf-8", errors), content))
     return headers, at
 
 

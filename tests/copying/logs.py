@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any, cast
 
-from kcluster.client_core.operations import EARLIEST
+from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.copying import questions as q
 from kcluster.copying.beginning import begin
 from kcluster.copying.comparison import Comparison
@@ -39,6 +39,7 @@ class Log:
         self.start = self.end = 0
         self.aborted: dict[int, int] = {}
         """The offset of the marker, by the first offset of the transaction."""
+        self.open_at: int | None = None
         self.saved = ""
         self.bytes_max = 1 << 20
         self.sequences: dict[int, list[tuple[int, int, int]]] = {}
@@ -58,6 +59,15 @@ class Log:
         if not commits:
             self.aborted[first] = self.end
         self.append(build_marker(Marker(commits, 0), 7, 0, 0))
+
+    def begin(self, records: Iterable[Record]) -> None:
+        """Open a transaction of another producer."""
+        self.open_at = self.end
+        self.write(records, producer_id=8, producer_epoch=0, attributes=TRANSACTIONAL)
+
+    def commit(self) -> None:
+        self.append(build_marker(Marker(True, 0), 8, 0, 0))
+        self.open_at = None
 
     def records(self) -> list[Record]:
         """The committed ones."""
@@ -92,7 +102,7 @@ class Log:
         self.rewrite(lambda record: None if is_removed(record) else record)
 
     def answer(self, kind: q.Kind, argument: Any) -> Any:
-        if kind is q.FETCH:
+        if kind in q.FETCHES:
             if not self.start <= argument <= self.end:
                 return PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
             found = [each for each in self.batches if read_header(each).last_offset >= argument]
@@ -108,6 +118,8 @@ class Log:
             _, self.saved = argument
         if kind in (q.SAVE, q.LOAD):
             return SimpleNamespace(metadata=self.saved)
+        if kind is q.LIST_COMMITTED and argument == LATEST and self.open_at is not None:
+            return SimpleNamespace(offset=self.open_at)
         if argument < 0:
             return SimpleNamespace(offset=self.start if argument == EARLIEST else self.end)
         later = [each.offset for each in self.records() if each.timestamp >= argument]
@@ -135,6 +147,7 @@ Question = tuple[Log, q.Kind, Any, Call]
 
 class _Link:
     gives_up = True
+    produce_bytes_max = q.REQUEST_BYTES
 
     def __init__(self, name: str, logs: list[Log], asked: list[Question]) -> None:
         self.name, self._logs, self._asked = name, logs, asked

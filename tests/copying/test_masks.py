@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 import traceback
@@ -16,7 +17,7 @@ from kcluster.copying.masks import Masks
 from kcluster.copying.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
 from kcluster.errors import UsageError
 from kcluster.registry import values
-from kcluster.registry.client import Entry, RegistryClient
+from kcluster.registry.client import Entry
 from kcluster.schemas.schema import SchemaType
 from kcluster.wire.records import Record
 from tests.copying.test_schemas import Direct
@@ -29,21 +30,14 @@ of = Pseudonyms(SECRET.encode()).of
 Read = Callable[..., Masks]
 
 
-@pytest.fixture
-def read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Read:
-    monkeypatch.setenv(SECRET_VARIABLE, SECRET)
-
-    def read(text: str, registry: RegistryClient | None = None, encoding: str = "utf-8") -> Masks:
-        (tmp_path / "mask.toml").write_text(text, encoding)
-        return Masks(tmp_path / "mask.toml", registry)
-
-    return read
-
-
 def masked(masks: Masks, original: Record, topic: str = "t") -> Record:
     change = masks.for_topic(topic)
     assert change is not None
     return change(original)
+
+
+def in_json(masks: Masks, value: object) -> Any:
+    return json.loads(masked(masks, Record(json.dumps(value).encode())).value or b"")
 
 
 def in_schema(read: Read, kind: SchemaType, text: str, rules: str, value: object) -> Any:
@@ -199,16 +193,108 @@ def test_a_record_that_cannot_be_masked_is_an_error_that_does_not_quote_it(
     assert not re.search(r"\bann", "".join(traceback.format_exception(caught.value, limit=0)))
 
 
-def test_topics_without_rules_and_rules_without_matches_are_named(read: Read) -> None:
-    masks = read('[t]\nvalue.a = "text"\nvalue.typo = "text"\n[tpyo]\nkey = "text"')
-    assert masks.for_topic("plain") is None
-    masked(masks, Record(b'{"a": null}'))
-    assert masks.lines()[1:] == [
-        "  plain: no rule, so it is copied unmasked",
-        '  t: value.a = "text", value.typo = "text"',
-        "  [tpyo] matches no topic of this copy",
-    ]
-    assert masks.unused() == ['value.typo = "text" of [t]']
+@pytest.mark.parametrize("order", [1, -1])
+def test_the_exact_spelling_wins_so_that_each_rule_applies_to_its_own_field(
+    read: Read, order: int
+) -> None:
+    masks = read("[t]\n" + "\n".join(['value._id = "keep"', 'value.id = "digits"'][::order]))
+    assert in_json(masks, {"_id": 4711, "id": 4711}) == {"_id": 4711, "id": 9178}
+    assert in_json(masks, {"_id": 4711}) == {"_id": 4711}
+    assert in_json(masks, {"ID": 4711}) == {"ID": 9178}
+
+
+def test_a_rule_that_keeps_a_field_does_not_keep_a_similar_one_beside_it(read: Read) -> None:
+    masks = read('[t]\nvalue = "digits"\n"value._id" = "keep"')
+    assert in_json(masks, {"_id": 4711, "id": 4711}) == {"_id": 4711, "id": 9178}
+
+
+def test_a_pattern_does_not_keep_what_the_topic_masks_in_another_spelling(read: Read) -> None:
+    masks = read('["*"]\nvalue.id = "keep"\n[t]\nvalue.ID = "digits"')
+    assert in_json(masks, {"id": 4711}) == {"id": 9178}
+
+
+CUSTOMER = {"customer": {"email": ANN}}
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        json.dumps(CUSTOMER),
+        json.dumps(json.dumps(CUSTOMER)),
+        {"customer": json.dumps(json.dumps({"email": ANN}))},
+        {"customer.email": ANN},
+        {"customer_email": ANN},
+        {"order.customer.email": ANN},
+        {"customer[0].email": ANN},
+        {"order": CUSTOMER},
+        {"Message": json.dumps(CUSTOMER)},
+        {"customer": {"id": 1}, "order": CUSTOMER},
+        {"customer": {"shop.Customer": {"email": {"string": ANN}}}},
+        {"customer": [{"name": "email", "value": ANN}]},
+        {"op": "u", "before": CUSTOMER, "after": CUSTOMER},
+        CUSTOMER | {"data": CUSTOMER},
+        [CUSTOMER, {"event": CUSTOMER}],
+    ],
+    ids=json.dumps,
+)
+def test_a_field_in_another_clear_shape_gets_the_same_pseudonym(read: Read, value: object) -> None:
+    masks = read('[t]\nvalue.customer.email = "email"')
+    in_json(masks, CUSTOMER)
+    result = json.dumps(in_json(masks, value))
+    assert result.count(str(of(ANN, "email"))) == json.dumps(value).count(ANN)
+    assert ANN not in result
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        {"customer": f"Customer(email={ANN})"},
+        {"customer": ANN},
+        {"customer": ["Ann", ANN]},
+        {"customer": 4711},
+        {"line": f"Order(customer=Customer(id=1, email={ANN}))"},
+        {"line": f"INFO sent {json.dumps(CUSTOMER)}"},
+        {"line": str(CUSTOMER)},
+        {"xml": f"<customer><email>{ANN}</email></customer>"},
+        {"data_base64": base64.b64encode(json.dumps(CUSTOMER).encode()).decode()},
+    ],
+    ids=json.dumps,
+)
+def test_a_field_in_an_unclear_shape_stops_the_partition_until_a_rule_decides(
+    read: Read, value: dict[str, object]
+) -> None:
+    rules, [name] = '[t]\n"value.customer.email" = "email"\n', value
+    with pytest.raises(UsageError, match="cannot be masked") as caught:
+        in_json(read(rules), value)
+    assert f"value.{name} is a " in caught.value.why and ANN not in caught.value.why
+    assert ANN not in json.dumps(in_json(read(f'{rules}"value.{name}" = "text"'), value))
+
+
+def test_a_rule_can_keep_a_text_in_place_of_an_object_unless_it_shows_the_field(read: Read) -> None:
+    masks = read('[t]\n"value.customer.email" = "email"\n"value.customer" = "keep"')
+    assert in_json(masks, {"customer": "guest"}) == {"customer": "guest"}
+    with pytest.raises(UsageError, match="cannot be masked"):
+        in_json(masks, {"customer": f"Customer(email={ANN})"})
+
+
+def test_a_record_that_fits_its_rules_keeps_its_other_fields(read: Read) -> None:
+    masks = read('[t]\nvalue.id = "digits"\nvalue.customer.id = "digits"\nheader."a.b" = "null"')
+    others = {"items": [{"id": 1}], "customer_id": 2, "url": "?id=3", "data": "customer id=4"}
+    found = in_json(masks, {"id": 4711, "customer": {"id": 4711}} | others)
+    assert found == {"id": 9178, "customer": {"id": 9178}} | others
+    headers = masked(masks, Record(headers=[("a", b"x"), ("a.b", b"x"), ("customer.id", b"x")]))
+    assert headers.headers == [("a", b"x"), ("a.b", None), ("customer.id", b"x")]
+
+
+def test_a_rule_for_the_new_row_of_a_change_event_also_masks_the_old_one(read: Read) -> None:
+    masks = read('[t]\nvalue.after.id = "digits"')
+    event = {"op": "d", "before": {"id": 4711}, "after": None}
+    assert in_json(masks, event) == event | {"before": {"id": 9178}}
+
+
+def test_the_label_of_a_released_copy_stays_so_that_it_can_go_on(read: Read) -> None:
+    masks = read('[t]\nvalue.first_name = "name"\nheader."a.b" = "null"\nkey = "digits"')
+    assert masks.label("t") == "mask 5c4ddd81fa35"
 
 
 def test_the_rule_of_a_topic_overrides_that_of_a_pattern(read: Read) -> None:

@@ -10,8 +10,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.copying import packing, questions
+from kcluster.copying import comparison, packing, questions
 from kcluster.copying.pairs import PAIRS_MAX, Origin, Pairs
+from kcluster.copying.partition import TRANSACTION_WAIT_MS
 from kcluster.copying.task import Selection, TopicTask
 from kcluster.copying.work import TURNS
 from kcluster.errors import ErrorCode, UsageError
@@ -80,6 +81,17 @@ def test_tombstones_and_headers_are_kept() -> None:
     source.write([Record(b"", b"", [("é", b"")], 2)])
     Process([source], [target]).run()
     assert content(target.records()) == content(source.records())
+
+
+def test_a_header_name_that_is_not_utf_8_keeps_its_bytes_and_is_compared() -> None:
+    source, target = Log(), Log()
+    for _ in range(2):
+        source.write([Record(b"", None, [("caf\udce9", b"1")], 1)])
+    process = Process([source], [target])
+    assert (process.run(), process.difference()) == ([], "")
+    assert b"".join(target.batches).count(b"caf\xe9") == 2
+    target.rewrite(lambda record: record)  # It reads the name as clients do, with U+FFFD.
+    assert "differ in their headers" in process.difference()
 
 
 def test_records_keep_the_time_at_which_the_source_has_appended_them() -> None:
@@ -367,3 +379,69 @@ def test_nothing_but_questions_is_sent_to_the_source() -> None:
         kinds |= {kind for log, kind, _, _ in process.asked if log is source}
         process.step()
     assert kinds == {questions.FETCH, questions.LIST, questions.LIST_COMMITTED}
+
+
+# --- open transactions
+
+
+@pytest.mark.parametrize("behind", ["plain", "committed", "aborted", "nothing"])
+def test_only_committed_records_behind_an_open_transaction_are_waited_for(behind: str) -> None:
+    source, target = plain(1), Log()
+    source.begin(some(3))
+    if behind == "plain":
+        source.write(some(1))
+    elif behind != "nothing":
+        source.transaction(some(1), commits=behind == "committed")
+    process = Process([source], [target])
+    assert process.run() == []
+    [copy], is_held_back = process.copies, behind in ("plain", "committed")
+    assert (copy.has_open_transaction, copy.is_held_back, target.end) == (True, is_held_back, 10)
+    assert (process.scheduler.now_ms >= TRANSACTION_WAIT_MS) == is_held_back
+
+
+def test_the_records_behind_a_transaction_arrive_when_it_ends_in_time() -> None:
+    source, target = plain(1), Log()
+    source.begin(some(3))
+    source.write(some(1))
+    process = Process([source], [target])
+    while process.scheduler.now_ms < TRANSACTION_WAIT_MS // 2:
+        process.step()
+        assert not process.copies[0].is_caught_up
+    source.commit()
+    assert (process.run(), process.copies[0].is_held_back) == ([], False)
+    assert content(target.records()) == content(source.records())
+
+
+# --- deleted keys
+
+
+def after_compaction(later: list[Record], *, copies_them: bool, start: int = 0) -> str:
+    """Copy the keys 0 to 9, write `later`, and remove all but the last values, tombstones too."""
+    source, target = Log(), Log()
+    source.write(Record(b"old", b"%d" % key, (), key) for key in range(10))
+    Process([source], [target]).run()
+    source.write(later)
+    if copies_them:
+        Process([source], [target]).run()
+    last = {each.key: each.offset for each in source.records()}
+    source.remove(lambda each: each.value is None or each.offset < last[each.key])
+    source.start = start
+    process = Process([source], [target])
+    assert process.run() == []
+    return process.difference()
+
+
+@pytest.mark.parametrize("keys_max", [2, 100])
+def test_a_key_whose_tombstone_was_cleaned_before_it_was_copied_is_a_difference(
+    monkeypatch: pytest.MonkeyPatch, keys_max: int
+) -> None:
+    monkeypatch.setattr(comparison, "KEYS_MAX", keys_max)
+    later = [Record(b"new", b"%d" % key, (), 20) for key in (1, 2, 7)]
+    assert after_compaction(later, copies_them=False) == ""
+    later.append(Record(None, b"5", (), 21))
+    for start in (0, 5):
+        found = after_compaction(later, copies_them=False, start=start)
+        assert found.startswith("the target has 1 key that the source has deleted")
+        assert "at offset 5;" in found
+    assert after_compaction(later, copies_them=True) == ""
+    assert after_compaction(later, copies_them=False, start=6) == ""

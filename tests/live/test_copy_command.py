@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -13,12 +14,13 @@ import pytest
 
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.client.connect import Target
-from kcluster.copying import rights, run
+from kcluster.copying import partition, rights, run
 from kcluster.copying.request import Request, Side
-from kcluster.copying.run import Copy, Result, Watcher
+from kcluster.copying.run import Copy, Problem, Result, Watcher
 from kcluster.copying.task import Progress
 from kcluster.registry.client import Entry, local_registry
 from kcluster.supervisor_client.find import saved_file
+from tests.copying.test_schemas import Direct
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import kcluster, ok
 
@@ -97,6 +99,10 @@ class Script(Watcher):
     def __init__(self, function: Callable[[Progress], object]) -> None:
         self._function = function
         self._wants_end = False
+        self.notes: list[str] = []
+
+    def note(self, problem: Problem) -> None:
+        self.notes.append(f"{problem.subject}: {problem.text}")
 
     def copied(self, progress: Progress) -> None:
         self._wants_end = self._wants_end or self._function(progress) is True
@@ -274,6 +280,129 @@ def test_a_group_is_never_moved_back_nor_changed_while_it_has_members(
     assert laptop.committed("active").get(tp, 0) == 0
     assert laptop.committed("moved") == {tp: 3}
     assert result.differences == []
+
+
+def test_an_open_transaction_that_holds_back_records_is_a_difference_and_no_group_skips_them(
+    prod: Admin, laptop: Admin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(partition, "TRANSACTION_WAIT_MS", 0)
+    name = filled(prod, count=1)
+    tp = TopicPartition(name, 0)
+    with Producer(cluster=PROD, transactional_id="slow") as producer, producer.transaction():
+        producer.send(name, b"open", partition=0)
+        producer.flush()
+        write(PROD, name, range(1, 3), partitions=1)
+        prod.commit("ahead", {tp: 3})
+        script = Script(lambda _: bool(script.notes))
+        result = copied(Request([name], follows=True), script)
+    [held_back, group] = result.differences
+    assert "before offset 1, where the transaction of slow is still open" in held_back.text
+    assert script.notes == [f"{tp}: {held_back.text}"]
+    assert (group.subject, laptop.committed("ahead")) == ("group ahead", {})
+    assert copied(Request([name])).differences == []
+    assert (len(records(LAPTOP, name)), laptop.committed("ahead")) == (4, {tp: 3})
+
+
+def test_a_key_that_compaction_has_deleted_between_two_runs_is_a_difference(prod: Admin) -> None:
+    eager = {"delete.retention.ms": "0", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+    name = filled(prod, configs={"cleanup.policy": "compact"} | eager)
+    assert copied(Request([name])).differences == []
+    with Producer(cluster=PROD) as producer:
+        producer.send(name, None, key=b"0", partition=0)
+        producer.send(name, b"new", key=b"1", partition=1)
+        for _ in range(2):  # The first compaction only marks the tombstone.
+            producer.flush()
+            for index in range(2):
+                producer.send(name, b"", key=b"next segment", partition=index)
+            producer.flush()
+            ok("topic", "cleanup", name, "-c", PROD)
+    assert b"0" not in [key for _, key, *_ in records(PROD, name)]
+    [difference] = copied(Request([name])).differences
+    assert (difference.subject, "1 key that the source has deleted" in difference.text) == (
+        f"{name}-0",
+        True,
+    )
+
+
+def test_masks_that_miss_their_field_or_topic_are_refused_before_anything_is_written(
+    prod: Admin, laptop: Admin, tmp_path: Path
+) -> None:
+    prod.create_topic("orders", 2, 2)
+    with Producer(cluster=PROD) as producer:
+        producer.send("orders", b'{"customer": {"email": "ann@private.org"}}', partition=1)
+    before, file = state(laptop), tmp_path / "mask.toml"
+
+    def copy(rules: str, *options: str) -> Any:
+        file.write_text(rules)
+        return kcluster("copy", *SIDES, "orders", "--mask", str(file), *options)
+
+    done = copy('[orders]\nvalue.customer.mail = "email"', "--dry-run")
+    assert (done.returncode, "similar field value.customer.email" in done.stdout) == (1, True)
+    done = copy('[order]\nvalue.customer.email = "email"')
+    assert (done.returncode, "similar topic orders" in done.stdout) == (1, True)
+    optional = '[orders]\nvalue.customer.email = "email"\nvalue.customer.fax = "digits"'
+    assert copy(optional, "--strict").returncode == 1
+    assert state(laptop) == before
+    done = copy(optional, "-o", "json")
+    assert (done.returncode, 'warning: orders: value.customer.fax = "' in done.stderr) == (0, True)
+    [(_, _, value, _)] = records(LAPTOP, "orders")
+    assert value and b"@example.com" in value
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
+    own_cluster: Callable[..., LiveCluster],
+    laptop: Admin,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    is_strict: bool,
+) -> None:
+    monkeypatch.setattr(run, "LOOK_AGAIN_S", 0)
+    source, first, new = own_cluster("copy-masked", brokers=1), f"a{is_strict}", f"b{is_strict}"
+    write(source.name, source.topic(first, partitions=2), range(2))
+    (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
+    script = Script(lambda _: any(each.startswith(new) for each in script.notes))
+    sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    request = Request(mask=file, follows=True, is_strict=is_strict)
+    with Copy(next(sides), next(sides), request) as copy:
+        source.topic(new)
+        result = copy.carry_out(script)
+    assert all("unmasked" in each for each in script.notes if each.startswith(new))
+    assert (new in [each.name for each in laptop.topics()]) != is_strict
+    [told] = result.differences if is_strict else result.notes
+    assert (told.subject, "unmasked" in told.text) == (new, True)
+
+
+def test_a_registry_that_does_not_answer_holds_up_no_record(
+    prod: Admin, laptop: Admin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run, "LOOK_AGAIN_S", 0.01)
+    name, one, other = filled(prod), Direct(), Direct()
+    other.url = "http://other.invalid"
+    asked, answers, ask = threading.Event(), threading.Event(), one.ask
+
+    def slow(*arguments: Any) -> Any:
+        asked.set()
+        assert answers.wait(60)
+        return ask(*arguments)
+
+    def step(progress: Progress) -> bool:
+        if not asked.is_set():
+            monkeypatch.setattr(one, "ask", slow)
+            assert asked.wait(60)
+            write(PROD, name, range(6, 8))
+        if progress.records == 8 and not answers.is_set():
+            answers.set()
+            one.add(f"{name}-value", "long")
+        return answers.is_set() and bool(other.subjects())
+
+    sides = Side(PROD, Target(cluster=PROD), one), Side(LAPTOP, Target(cluster=LAPTOP), other)
+    with Copy(*sides, Request([name], follows=True)) as copy:
+        assert copy.carry_out(Script(step)).differences == []
+    one.add(f"{name}-key", "long")
+    with Copy(*sides, Request([name], has_schemas=False)) as copy:
+        assert copy.carry_out().differences == []
+    assert other.subjects() == [f"{name}-value"]
 
 
 def test_the_plan_names_the_share_groups_that_it_leaves_out(prod: Admin) -> None:

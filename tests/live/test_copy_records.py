@@ -78,8 +78,27 @@ def test_the_copy_ends_before_an_open_transaction_and_says_so(
         producer.flush()
         with copy_of(topic, cluster, target, follows=False) as copy:
             until(copy, lambda: copy.is_caught_up)
-            assert "ends before offset 1" in copy.open_transactions[0].text
+            assert (list(copy.open_transactions.values()), copy.held_back) == ([1], {})
     assert values(target, topic) == [b"before"]
+
+
+def test_requests_shrink_for_a_target_that_closes_the_connection_above_a_size(
+    cluster: LiveCluster, own_cluster: Callable[..., LiveCluster], topic: str
+) -> None:
+    """Event Hubs does that above this size."""
+    options = {"socket.request.max.bytes": "1046528", "offsets.topic.num.partitions": "1"}
+    target = own_cluster("copy-small-requests", brokers=1, options=options)
+    wide = cluster.topic(f"{topic}-wide", partitions=4)
+    target.topic(wide, partitions=4)
+    wanted = [b"%d" % number + bytes(1000) for number in range(6000)]
+    with Producer(cluster.bootstrap) as producer:
+        for number, value in enumerate(wanted):
+            producer.send(wide, value, partition=number % 4)
+    with copy_of(wide, cluster, target, follows=False) as copy:
+        until(copy, lambda: copy.is_caught_up)
+        copy.finish()
+        assert (copy.stopped, copy.compare()) == ([], [])
+    assert sorted(values(target, wide)) == sorted(wanted)
 
 
 @pytest.mark.long

@@ -72,9 +72,9 @@ def test_only_records_with_the_text_are_decoded(monkeypatch: pytest.MonkeyPatch)
     decoded: list[int] = []
     read_all = records._read_all
 
-    def counting(header: records.BatchHeader, body: bytes, count: int) -> object:
+    def counting(header: records.BatchHeader, body: bytes, count: int, errors: str) -> object:
         decoded.append(count)
-        return read_all(header, body, count)
+        return read_all(header, body, count, errors)
 
     monkeypatch.setattr(records, "_read_all", counting)
     monkeypatch.setattr(piecewise, "WHOLE_BYTES", 1_000)

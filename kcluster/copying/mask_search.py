@@ -1,0 +1,173 @@
+"""Follows the path of a rule into a decoded key or value, whatever shape the record has.
+
+For the rule `value.customer.email`, a search finds the field in one of three ways:
+
+    AS_WRITTEN  {"customer": {"email": ...}}, also in arrays and in JSON that a text holds
+    EQUIVALENT  {"customer.email": ...}, or in the payload of a well-known envelope
+    ELSEWHERE   {"order": {"customer": {"contact": {"email": ...}}}} or {"customer_email": ...}
+
+A search looks ELSEWHERE only below an object in which the first two ways find nothing, and in a
+field that is named like a payload. So a record that fits a rule keeps its other fields. A `keep`
+rule applies only AS_WRITTEN, because any other match would let more data pass in clear.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import enum
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from kcluster.copying.mask_rules import FieldPath, MaskRule, plain
+from kcluster.schemas import json_text
+from kcluster.schemas.avro_values import Branch
+
+ENVELOPES: Final = {"payload": "schema", "data": "specversion", "before": "op", "after": "op"}
+"""Each field that holds a payload has another field beside it by which its envelope is known: that
+of Kafka Connect's JsonConverter, of CloudEvents, and of Debezium's change events."""
+
+_ROWS: Final = ("before", "after")
+_SEPARATOR: Final = re.compile(r"(?:[./]|\[\d+\])+(?:\d+(?:[./]|$))*")
+"""A flat name has these between its names, as in `items[0].note` and `items.0.note`."""
+
+
+class Way(enum.IntEnum):
+    AS_WRITTEN = 0
+    EQUIVALENT = 1
+    ELSEWHERE = 2
+
+
+class Search(NamedTuple):
+    """How far a rule has come on its way into a record."""
+
+    rule: MaskRule
+    rest: FieldPath
+    """The names that are still to be found. Without any, the rule has arrived at its field."""
+    way: Way = Way.AS_WRITTEN
+    is_named: bool = True
+    """Whether the rule names the present field, and not only through `*`."""
+
+
+def into_fields(searches: list[Search], fields: Mapping[str, Any]) -> dict[str, list[Search]]:
+    """Return the searches that go on in each field of an object."""
+    masking = [each for each in searches if not each.rule.keeps]
+    lost = [each for each in masking if not _arrives(each, fields)]
+    found = {}
+    for name, value in fields.items():
+        below = into_field(searches, name, fields)
+        if not (name == "schema" and "payload" in fields):  # Connect's schema has no data.
+            below += [_elsewhere(x, name) for x in lost if not any(_steps(x, name, fields))]
+        if name in ENVELOPES:  # An envelope of the user's own may have an `id`, as its payload has.
+            inside = (_elsewhere(each, name) for each in masking)
+            below += [each for each in inside if _arrives(each, value)]
+        found[name] = list(dict.fromkeys(below))
+    return found
+
+
+def into_field(searches: Iterable[Search], name: str, fields: Mapping[str, Any]) -> list[Search]:
+    """Return the searches whose next name is the field `name`, which is one of `fields`."""
+    found = [step for each in searches for step in _steps(each, name, fields)]
+    return [each for each in found if not _gives_way(each, found, name, fields)]
+
+
+def deciding(arrived: list[Search]) -> Search:
+    """Choose among the searches that have arrived at a field. The last rule that applies as written
+    counts, unless it keeps the field only through `*`."""
+    written = [each for each in arrived if each.way is Way.AS_WRITTEN]
+    others = [each for each in arrived if each.way is not Way.AS_WRITTEN]
+    if written and not (others and written[-1].rule.keeps and not written[-1].is_named):
+        return written[-1]
+    return min(reversed(others), key=lambda each: each.way)
+
+
+def is_nested(value: object) -> bool:
+    """Whether a value is a text that seems to hold JSON objects, perhaps encoded several times."""
+    return isinstance(value, str) and re.match(r'[\s["\\]*{', value) is not None
+
+
+def is_in_text(search: Search, text: str) -> bool:
+    """Whether a text seems to hold the field, as `Customer(email=...)`, XML or base64 can."""
+    if text.startswith(("eyJ", "W3si")):  # JSON that begins with {" or [{" in base64
+        with contextlib.suppress(ValueError):
+            text = base64.urlsafe_b64decode(text + "==").decode(errors="replace")
+    names, text = [name for name in _split(search.rest) if name != "*"], plain(text)
+    if not names or not all(name in text for name in names):
+        return False
+    name = re.escape(names[-1])
+    forms = rf"""(?<!\w){name}(\s*=|["'\\]+\s*[:=]|>)|(^|[({{,;\n])[ \t]{{0,40}}{name}\s*:"""
+    return re.search(forms, text) is not None
+
+
+def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> Iterator[Search]:
+    rule, rest, way, _ = search
+    spelled = plain(name)
+    if rest[0] in ("*", spelled):
+        yield Search(rule, rest[1:], way, rest[0] != "*")
+    if rule.keeps:
+        return
+    way = max(way, Way.EQUIVALENT)
+    if "." in rest[0] or _SEPARATOR.search(spelled):
+        wanted, given = _split(rest), _split([spelled])
+        if given and all(one in ("*", other) for one, other in zip(wanted, given, strict=False)):
+            yield Search(rule, wanted[len(given) :], way, is_named=False)
+    if name in ENVELOPES and ENVELOPES[name] in fields:
+        yield Search(rule, rest, way, is_named=False)
+        if name in _ROWS and rest[0] in _ROWS:  # Both have the same columns.
+            yield Search(rule, rest[1:], way, is_named=False)
+    # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
+    label = fields.get("name", fields.get("key")) if name == "value" else None
+    if isinstance(label, str) and plain(label) == rest[0]:
+        yield Search(rule, rest[1:], way)
+
+
+def _elsewhere(search: Search, name: str) -> Search:
+    """Go on in a field that the rule does not name. A flat name can have some of its names."""
+    rest, given = _split(search.rest), _split([plain(name)])
+    if len(rest) > 1 and "".join(given).endswith("".join(rest)):
+        rest = ()
+    for each in given if len(given) > 1 else ():
+        rest = rest[1:] if rest[:1] == (each,) else rest
+    return Search(search.rule, rest, Way.ELSEWHERE, is_named=False)
+
+
+def _arrives(search: Search, value: Any) -> bool:
+    """Whether the search finds its field in a value without looking elsewhere."""
+    if not search.rest:
+        return True
+    if isinstance(value, list | Branch):
+        items = value.values() if isinstance(value, Branch) else value
+        return any(_arrives(search, item) for item in items)
+    if isinstance(value, dict):
+        steps = ((step, name) for name in value for step in _steps(search, name, value))
+        return any(_arrives(step, value[name]) for step, name in steps)
+    with contextlib.suppress(ValueError):
+        return is_nested(value) and _arrives(search, json_text.read(value))
+    return False
+
+
+def _gives_way(search: Search, found: list[Search], name: str, fields: Mapping[str, Any]) -> bool:
+    """Whether a rule leaves the field `name` to one that spells it exactly, as `id` leaves `_id`.
+    In a doubtful case, the rule that masks stays."""
+    rule = search.rule
+    if search.way is not Way.AS_WRITTEN or not search.is_named:
+        return False
+    index = len(rule.path) - len(search.rest) - 1
+    if rule.spelling[index] == name:
+        return False
+    twins = [
+        each.rule
+        for each in found
+        if each.way is Way.AS_WRITTEN and each.rule is not rule and each.rule.path == rule.path
+    ]
+    exact = [each for each in twins if each.spelling[index] == name]
+    if rule.spelling[index] in fields:
+        return rule.keeps or bool(exact)
+    if rule.keeps:
+        return bool(exact) or any(each.topics == rule.topics and not each.keeps for each in twins)
+    return any(each.topics == rule.topics for each in exact)
+
+
+def _split(names: Iterable[str]) -> FieldPath:
+    return tuple(part for name in names for part in _SEPARATOR.split(name) if part)

@@ -1,0 +1,183 @@
+"""The topics of targets that refuse settings, as cloud services and old versions of Kafka do."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from kcluster.client_core.admin import Ask, Pause
+from kcluster.client_core.results import Config, Offset, Partition, Topic
+from kcluster.copying import settings
+from kcluster.copying.request import Request
+from kcluster.copying.topics import Topics
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.create_topics import CreateTopicsRequest
+from kcluster.wire.messages.describe_configs import DescribeConfigsRequest
+
+BEFORE, AFTER, DIFFERENCE = settings.TIMESTAMP_LIMITS
+DEFAULTS = settings.CLEANUP_DEFAULTS | {"message.timestamp.type": "CreateTime"}
+NEW_LIMITS = {BEFORE: settings.UNLIMITED, AFTER: settings.UNLIMITED}
+TOPIC = Topic("t", "id", False, [Partition(0, 1, 0, [1], [1], [])])
+YEAR = "31536000000"
+
+
+class Cluster:
+    """The part of `Admin` that `Topics` uses, for a cluster with at most one topic."""
+
+    def __init__(self, own: dict[str, str] | None = None, **given: Any) -> None:
+        self.own, self.defaults = own, DEFAULTS | given.get("limits", NEW_LIMITS)
+        self.refuses: Callable[[str, str | None, bool], object] = given.get("refuses", lambda *_: 0)
+        """Gets the name and the value of a setting, and whether the topic is new."""
+        self.code = given.get("code", ErrorCode.POLICY_VIOLATION)
+        self.ignores, self.has_old_format = given.get("ignores"), given.get("has_old_format")
+        self.history: list[dict[str, str]] = []
+
+    def ids(self) -> list[int]:
+        return [1]
+
+    def offsets(self, partitions: list[Any], at: int = -1) -> dict[Any, Offset]:
+        if at >= 0 and self.has_old_format:
+            raise ApiError(ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT)
+        return {tp: Offset(100 if at == -1 else 0, -1, 1) for tp in partitions}
+
+    def configs(self, _topic: str) -> list[Config]:
+        own = self.own or {}
+        return [
+            Config(name, value, "topic" if name in own else "default", False, False, None)
+            for name, value in (self.defaults | own).items()
+        ]
+
+    def _check(self, values: dict[str, Any], *, is_new: bool) -> None:
+        for name, value in values.items():
+            if name not in self.defaults or self.refuses(name, value, is_new):
+                raise ApiError(self.code, "not here")
+
+    def create_topic(self, _name: str, _count: int, _replicas: int, values: Any) -> None:
+        self._check(values, is_new=True)
+        self.own = dict(values)
+        self.history.append(self.defaults | values)
+
+    def alter_configs(self, _name: str, values: Any, removed: Any = ()) -> None:
+        self._check(values | dict.fromkeys(removed), is_new=False)
+        own = (self.own or {}) | {x: y for x, y in values.items() if x != self.ignores}
+        self.own = {name: value for name, value in own.items() if name not in removed}
+        self.history.append(self.defaults | self.own)
+
+    def ask(self, request: Any) -> Any:
+        values = {each.name: each.value for each in request.resources[0].configs}
+        self._check(values, is_new=False)
+        return SimpleNamespace(responses=[SimpleNamespace(error_code=0, error_message=None)])
+
+    def do(self, operation: Any, _timeout_ms: int = 0) -> Any:
+        step = next(operation)
+        assert isinstance(step, Ask)
+        found = SimpleNamespace(error_code=0, error_message=None, throttle_time_ms=0)
+        if isinstance(step.request, CreateTopicsRequest):
+            self._check({x.name: x.value for x in step.request.topics[0].configs}, is_new=True)
+            found.name = step.request.topics[0].name
+            found.configs = [SimpleNamespace(name=x, value=y) for x, y in self.defaults.items()]
+        elif isinstance(step.request, DescribeConfigsRequest):
+            rest = {"config_source": 1, "read_only": 0, "is_sensitive": 0, "documentation": None}
+            found.configs = [
+                SimpleNamespace(name=x.name, value=x.value, **rest) for x in self.configs("t")
+            ]
+        else:
+            return None
+        try:
+            step = operation.send(
+                SimpleNamespace(topics=[found], results=[found], throttle_time_ms=0)
+            )
+        except StopIteration as end:
+            return end.value
+        assert isinstance(step, Pause)
+        raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
+
+
+def copied(source: Any, target: Any) -> str:
+    """Plan, open and close the topic, and return the difference."""
+    topics = Topics(source, target, Request())
+    plan = topics.plan(TOPIC, None if target.own is None else TOPIC)
+    assert not plan.refusal
+    topics.open(plan)
+    return topics.close(plan)[1]
+
+
+def ever_deletes(target: Cluster) -> bool:
+    return any(settings.retention_ms(each) >= 0 for each in target.history)
+
+
+def policy_only_when_new(name: str, _value: object, is_new: bool) -> bool:
+    """MSK Serverless does that."""
+    return name == "cleanup.policy" and not is_new
+
+
+@pytest.mark.parametrize("policy", ["compact", "compact,delete"])
+@pytest.mark.parametrize("how", [{"refuses": policy_only_when_new}, {"ignores": "cleanup.policy"}])
+def test_retention_stays_off_where_the_target_does_not_take_compaction(
+    policy: str, how: dict[str, Any]
+) -> None:
+    source, target = Cluster({"cleanup.policy": policy}), Cluster(**how)
+    for _ in range(2):
+        assert f"cleanup.policy={policy}" in copied(source, target)
+        assert not ever_deletes(target)
+
+
+def test_a_topic_that_was_created_with_its_policy_needs_no_change_of_it() -> None:
+    own = {"cleanup.policy": "compact"}
+    target = Cluster(dict(own), refuses=policy_only_when_new)
+    assert (copied(Cluster(own), target), target.own) == ("", own)
+
+
+def test_a_refused_retention_is_not_replaced_by_the_shorter_default_of_the_target() -> None:
+    target = Cluster(refuses=lambda _name, value, _is_new: value == YEAR)
+    assert f"retention.ms={YEAR}" in copied(Cluster({"retention.ms": YEAR}), target)
+    assert not ever_deletes(target)
+
+
+def test_compaction_is_not_switched_on_without_its_lag() -> None:
+    source = Cluster({"cleanup.policy": "compact", "min.compaction.lag.ms": YEAR})
+    target = Cluster(refuses=lambda name, *_: name == "min.compaction.lag.ms")
+    assert "min.compaction.lag.ms" in copied(source, target)
+    assert {each["cleanup.policy"] for each in target.history} == {"delete"}
+
+
+def has_no_end(name: str, value: object, _is_new: bool) -> bool:
+    return (name, value) == ("retention.ms", "-1")
+
+
+@pytest.mark.parametrize("before", [None, {"cleanup.policy": "compact"}])
+def test_a_target_that_cannot_keep_all_records_compacts_from_the_start(before: Any) -> None:
+    target = Cluster(before, refuses=has_no_end)
+    assert copied(Cluster({"cleanup.policy": "compact"}), target) == ""
+    assert not ever_deletes(target)
+
+
+def test_a_target_that_cannot_keep_all_records_differs_from_a_source_that_does() -> None:
+    assert "retention.ms=-1" in copied(Cluster({"retention.ms": "-1"}), Cluster(refuses=has_no_end))
+    target = Cluster(refuses=has_no_end)
+    assert copied(Cluster({"retention.ms": YEAR}), target) == ""
+    assert {each["retention.ms"] for each in target.history} == {YEAR}
+
+
+def test_a_quota_that_outlasts_the_retries_is_not_taken_for_a_refused_setting() -> None:
+    target = Cluster(refuses=has_no_end, code=ErrorCode.THROTTLING_QUOTA_EXCEEDED)
+    with pytest.raises(ApiError):
+        copied(Cluster({}), target)
+    assert target.own is None
+
+
+@pytest.mark.parametrize("newer", [{}, NEW_LIMITS], ids=["before 3.6", "before 4.0"])
+def test_the_old_limit_for_timestamps_is_lifted_during_the_copy(newer: dict[str, str]) -> None:
+    target = Cluster(limits={DIFFERENCE: "1000"} | newer)
+    topics = Topics(Cluster({}), target, Request())
+    topics.open(plan := topics.plan(TOPIC, None))
+    assert (target.own[DIFFERENCE], plan.notes) == (settings.UNLIMITED, [])
+    assert (topics.close(plan), target.own) == (([], ""), {})
+
+
+def test_a_topic_in_the_old_message_format_does_not_end_the_plan() -> None:
+    plan = Topics(Cluster({}, has_old_format=True), Cluster(), Request()).plan(TOPIC, None)
+    assert (plan.refusal, "message format" in plan.notes[0]) == ("", True)
