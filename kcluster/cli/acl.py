@@ -20,6 +20,8 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
+from kcluster.client_core.admin import ANY
+from kcluster.client_core.operations import settled
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
 from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.model import printable
@@ -171,7 +173,7 @@ def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
         )
         for rule in rules
     ]
-    results = admin.ask(CreateAclsRequest(creations=creations)).results
+    results = admin.do(settled(ANY, CreateAclsRequest(creations=creations))).results
     for rule, result in zip(rules, results, strict=True):
         what = f"the ACL was not created: {_sentence(rule)}"
         # Only the message tells this refusal from that of an invalid ACL.
@@ -233,7 +235,7 @@ def _fields(acl: Acl) -> dict[str, str]:
 def _described(admin: Admin, asked: AclFilter, at: str) -> Iterable[Acl]:
     from kcluster.wire.messages.describe_acls import DescribeAclsRequest
 
-    response = admin.ask(DescribeAclsRequest(**asked.request_fields()))
+    response = admin.do(settled(ANY, DescribeAclsRequest(**asked.request_fields())))
     refuse(
         "the ACLs could not be read",
         response.error_code,
@@ -289,7 +291,7 @@ def _delete(admin: Admin, asked: Sequence[AclFilter], at: str) -> None:
     )
     hint = f"kcluster acl ls{at}"
     found = []
-    for result in admin.ask(request).filter_results:
+    for result in admin.do(settled(ANY, request)).filter_results:
         refuse("the ACLs were not removed", result.error_code, result.error_message, hint)
         for each in result.matching_acls:
             refuse("an ACL was not removed", each.error_code, each.error_message, hint)
@@ -358,7 +360,7 @@ def _authorizer(admin: Admin) -> Authorizer:
     asked = DescribeConfigsResource(
         resource_type=BROKER_RESOURCE, resource_name=str(broker), configuration_keys=keys
     )
-    [result] = admin.ask(DescribeConfigsRequest(resources=[asked]), broker).results
+    [result] = admin.do(settled(broker, DescribeConfigsRequest(resources=[asked]))).results
     values = {each.name: each.value or "" for each in result.configs}
     return Authorizer(values.get(keys[0], ""), values.get(keys[1], "").lower() == "true")
 

@@ -6,8 +6,9 @@ and --client-config are three options for one choice. The rules here apply it to
 1. The first place that names a cluster wins, with whichever option it does so.
 2. The user, the password and the registry in a later place were written for the cluster that the
    command would use without the earlier places. They count only for that cluster.
-3. Where the later places name no cluster, these values count for any address. They do not replace
-   what belongs to a name: the registry of a cluster, and everything that was saved.
+3. Where the later places name no cluster, or only one of this machine, these values count for any
+   address. They do not replace what belongs to a name: the registry of a cluster, and everything
+   that was saved.
 """
 
 from __future__ import annotations
@@ -159,13 +160,14 @@ def _of_choice(given: Options, choice: Choice) -> set[str]:
         return set()
 
     def applies(name: str, place: Place) -> bool:
+        from kcluster.supervisor_client.find import is_saved
+
         meant = next((each.value for each in named if each.place <= place), None)
-        if meant is not None:
+        is_local = meant is not None and ":" not in meant and not is_saved(meant)
+        if meant is not None and not (is_local and ":" in chosen.value):
             return not set(meant.split(",")).isdisjoint(chosen.value.split(","))
         if ":" in chosen.value or chosen.value == DEFAULT_CLUSTER:
             return True
-        from kcluster.supervisor_client.find import is_saved
-
         return "registry" not in name and not is_saved(chosen.value)
 
     return {

@@ -68,18 +68,12 @@ def answered(
             yield Ask(ANY, request_for_brokers, METADATA_VERSION)
 
 
-def settled(
-    broker: int,
-    request: Message,
-    codes: Callable[[Any], Iterable[int]],
-    timeout_ms: int | None = None,
-) -> Operation[Any]:
-    """Send a request to this broker, or to any (ANY), and repeat it after retriable errors. `codes`
-    returns the error codes of a response.
+def settled(broker: int, request: Message, timeout_ms: int | None = None) -> Operation[Any]:
+    """Send a request to this broker, or to any (ANY), and repeat it after retriable errors.
 
     When the operation times out, this returns the last response, whose errors say why. In a request
     that changes several topics, some may have been changed by then."""
-    attempts, receiver, is_in_flight = Repetition(request, codes), broker, False
+    attempts, receiver, is_in_flight = Repetition(request), broker, False
     try:
         while True:
             is_in_flight = True
@@ -97,14 +91,12 @@ def settled(
         return attempts.given_up(is_in_flight=is_in_flight)
 
 
-def ordered(
-    request: Message, codes: Callable[[Any], Iterable[int]], timeout_ms: int = ORDER_MS
-) -> Operation[Any]:
+def ordered(request: Message, timeout_ms: int = ORDER_MS) -> Operation[Any]:
     """Send a request that only the controller can handle, as `settled` does.
 
     Most brokers forward such a request. One that answers NOT_CONTROLLER does not; the request then
     goes to the controller that Metadata names."""
-    return settled(ANY, request, codes, timeout_ms + 5_000)
+    return settled(ANY, request, timeout_ms + 5_000)
 
 
 def refuse(code: int, message: str | None = None, about: str = "") -> None:
@@ -231,7 +223,6 @@ def create_topic(
     )
     response = yield from ordered(
         ct.CreateTopicsRequest(topics=[wanted], timeout_ms=ORDER_MS),
-        lambda response: [topic.error_code for topic in response.topics],
     )
     [created] = response.topics
     refuse(created.error_code, created.error_message)
@@ -254,7 +245,6 @@ def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
             topic_names=list(names),
             timeout_ms=ORDER_MS,
         ),
-        lambda response: [topic.error_code for topic in response.responses],
     )
     return {
         topic.name or "": ApiError(ErrorCode(topic.error_code), topic.error_message)
@@ -268,7 +258,6 @@ def add_partitions(name: str, count: int) -> Operation[None]:
     wanted = cp.CreatePartitionsTopic(name=name, count=count, assignments=None)
     response = yield from ordered(
         cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS),
-        lambda response: [topic.error_code for topic in response.results],
     )
     [result] = response.results
     refuse(result.error_code, result.error_message)
@@ -291,7 +280,6 @@ def elect_leaders(
         el.ElectLeadersRequest(
             election_type=int(unclean), topic_partitions=wanted, timeout_ms=ORDER_MS
         ),
-        lambda response: [response.error_code],
     )
     refuse(response.error_code)
     return [
@@ -316,7 +304,6 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
     response = yield from settled(
         _broker_for_configs(kind, name),
         dc.DescribeConfigsRequest(resources=[resource], include_documentation=True),
-        lambda response: [each.error_code for each in response.results],
     )
     [result] = response.results
     refuse(result.error_code, result.error_message)
@@ -356,7 +343,6 @@ def alter_configs(
     response = yield from settled(
         broker,
         ac.IncrementalAlterConfigsRequest(resources=[resource]),
-        lambda response: [each.error_code for each in response.responses],
         ORDER_MS + 5_000 if broker == ANY else None,
     )
     [result] = response.responses

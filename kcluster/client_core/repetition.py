@@ -12,10 +12,9 @@ time that the response names.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from kcluster.client_core.admin import Pause
 from kcluster.client_core.exchange import TRANSIENT
@@ -45,11 +44,17 @@ RESULTS: Final = {
 """The requests that change topics, and the field of the response with a result for each topic."""
 
 
+def _error_codes(response: Any) -> list[int]:
+    """The error code of a whole response, and those of the results in its lists."""
+    lists = (each for each in astuple(response) if isinstance(each, list))
+    parts = (response, *(part for each in lists for part in each))
+    return [part.error_code for part in parts if hasattr(part, "error_code")]
+
+
 class Repetition:
     """The attempts at one request."""
 
-    def __init__(self, request: Message, codes: Callable[[Any], Iterable[int]]) -> None:
-        """`codes` returns the error codes of a response."""
+    def __init__(self, request: Message) -> None:
         self.request = request
         """What to send next."""
         self.response: Any = None
@@ -59,7 +64,6 @@ class Repetition:
         name = api_of(request).name
         is_harmless = name in IDEMPOTENT or getattr(request, "validate_only", False)
         self._repeated = TRANSIENT if is_harmless else TRANSIENT - {ErrorCode.REQUEST_TIMED_OUT}
-        self._codes = codes
         self._field = RESULTS.get(name)
         self._settled: list[Any] = []
         self._pause_ms = FIRST_PAUSE_MS
@@ -69,7 +73,7 @@ class Repetition:
         """Take a response. Returns the pause before the next attempt, or None if there is none."""
         self.response = response
         if self._field is None:
-            self.errors = {code for code in self._codes(response) if code in self._repeated}
+            self.errors = {code for code in _error_codes(response) if code in self._repeated}
         else:
             results = getattr(response, self._field)
             self.response = replace(response, **{self._field: self._settled + results})

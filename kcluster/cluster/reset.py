@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Final
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.operations import (
     alter_configs,
-    answered,
     delete_topics,
     ordered,
     refuse,
+    settled,
 )
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import UsageError
@@ -69,7 +69,7 @@ def _without_acls() -> Operation[None]:
         operation=AclOperation.ANY,
         permission_type=Permission.ANY,
     )
-    response = yield from answered(ANY, DeleteAclsRequest(filters=[everything]))
+    response = yield from settled(ANY, DeleteAclsRequest(filters=[everything]))
     for result in response.filter_results:
         refuse(result.error_code, result.error_message)
 
@@ -84,7 +84,6 @@ def _without_quotas(image: ClusterImage) -> Operation[None]:
     ]
     response = yield from ordered(
         q.AlterClientQuotasRequest(entries=entries),
-        lambda response: [entry.error_code for entry in response.entries],
     )
     for entry in response.entries:
         refuse(entry.error_code, entry.error_message)

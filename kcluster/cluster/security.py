@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.client.admin import Admin
+from kcluster.client_core.admin import ANY
 from kcluster.client_core.credentials import WITH_PASSWORD
-from kcluster.client_core.operations import refuse
+from kcluster.client_core.operations import refuse, settled
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.signin.scram import credential_of, salted_password
 from kcluster.errors import ArgumentError, UsageError
@@ -57,7 +58,7 @@ def set_password(admin: Admin, security_dir: Path, user: str, password: str | No
     if "\n" in password or "\r" in password:
         raise ArgumentError("a password has only one line")
     for request in password_changes(user, password):
-        for result in admin.ask(request).results:
+        for result in admin.do(settled(ANY, request)).results:
             refuse(result.error_code, result.error_message)
     write_password(security_dir, user, password)
 
@@ -81,7 +82,7 @@ def create_acl(
         operation=_operation(operation, RESOURCES[kind]),
         permission_type=permission,
     )
-    [result] = admin.ask(CreateAclsRequest(creations=[creation])).results
+    [result] = admin.do(settled(ANY, CreateAclsRequest(creations=[creation]))).results
     refuse(result.error_code, result.error_message)
 
 
@@ -133,7 +134,7 @@ def reset_users(image: ClusterImage, admin: Admin, security_dir: Path) -> None:
         for mechanism in credentials
     ]
     for request in deletions:
-        for result in admin.ask(request).results:
+        for result in admin.do(settled(ANY, request)).results:
             refuse(result.error_code, result.error_message)
     for user in image.credentials.keys() - {ADMIN}:
         delete_password(security_dir, user)

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.client_core.exchange import (
-    ASK_AGAIN,
     Exchange,
     Patience,
     second_connection,
@@ -25,7 +24,7 @@ from kcluster.copying.questions import (
     by_partition,
 )
 from kcluster.copying.work import Call, Stopped, Work
-from kcluster.errors import DENIALS, ErrorCode, error_name
+from kcluster.errors import DENIALS, RETRIABLE, ErrorCode, error_name
 from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kcluster.wire.messages.produce import PartitionProduceResponse
@@ -42,7 +41,6 @@ SHRUNK_BYTES_MIN: Final = 256 << 10
 PARTITION_BYTES: Final = 300
 """What a Produce needs at most for a partition and the name of its topic, besides the batch."""
 
-TEMPORARY: Final = ASK_AGAIN | {ErrorCode.INCONSISTENT_TOPIC_ID, ErrorCode.UNSTABLE_OFFSET_COMMIT}
 AGAIN: Final = "the same command goes on where this one has stopped"
 
 
@@ -265,7 +263,7 @@ class Link:
         code = code if answer is None else answer.error_code
         if kind is PRODUCE and code not in DENIALS:
             first_ms, _, _ = self._unwritten.pop(question.tp, (now_ms, now_ms, code))
-            if code in TEMPORARY:
+            if code in RETRIABLE:
                 self._unwritten[question.tp] = (first_ms, now_ms, code)
                 self.exchange.refresh_soon(now_ms)
             question.call.end(answer or PartitionProduceResponse(error_code=code))
@@ -281,7 +279,7 @@ class Link:
             self._fail(question, code, now_ms)
 
     def _fail(self, question: _Question, code: int, now_ms: int) -> None:
-        if code not in TEMPORARY:
+        if code not in RETRIABLE:
             question.call.end(self._refusal(question.kind, code))
             return
         if question.kind.is_for_coordinator:

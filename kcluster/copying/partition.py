@@ -14,7 +14,7 @@ from typing import Final
 
 from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.copying import resuming
-from kcluster.copying.link import AGAIN, GIVE_UP_MS, TEMPORARY, Link
+from kcluster.copying.link import AGAIN, GIVE_UP_MS, Link
 from kcluster.copying.packing import BATCH_BYTES_MAX, Packed, Packer
 from kcluster.copying.pairs import Origin, Pairs, fingerprint
 from kcluster.copying.questions import GROUP, LIST, LIST_COMMITTED, LOAD, PRODUCE, SAVE
@@ -22,7 +22,7 @@ from kcluster.copying.reading import Reader, Rule, has_committed
 from kcluster.copying.resuming import DELETE_IT, written_by_others
 from kcluster.copying.task import Finding, TopicTask
 from kcluster.copying.work import Scheduler, Stopped, Work
-from kcluster.errors import ErrorCode, error_name
+from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.model import TopicPartition
 
 FETCHES_PER_TURN: Final = 16
@@ -300,14 +300,14 @@ class PartitionCopy:
         is_late = self.target.gives_up and now_ms - self._failing_since_ms > GIVE_UP_MS
         if is_late and code == ErrorCode.NETWORK_EXCEPTION:
             message = f"it closes the connection, perhaps because {size:,} bytes are too many"
-        if is_late or code not in TEMPORARY | OVERTAKEN:
+        if is_late or code not in RETRIABLE | OVERTAKEN:
             raise Stopped(
                 f"the target refuses the records from offset {pairs.source} on with"
                 f" {error_name(code)}{f': {message}' if message else ''}",
                 AGAIN,
             )
         self.is_certain = False
-        if code in TEMPORARY:
+        if code in RETRIABLE:
             self._in_doubt = (pairs.target + packed.count, packed.count, size)
 
     def _save_if_due(self) -> Work[None]:

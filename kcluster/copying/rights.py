@@ -11,7 +11,7 @@ from typing import Final
 
 from kcluster.client.admin import Admin
 from kcluster.client_core.admin import ANY
-from kcluster.client_core.operations import answered, refuse
+from kcluster.client_core.operations import refuse, settled
 from kcluster.errors import ApiError, KclusterError
 from kcluster.wire.acl import USER_PREFIX, AclFilter, Resource
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
@@ -29,7 +29,7 @@ USERS_MS: Final = 5_000
 
 def read(admin: Admin) -> list[AclCreation]:
     """All ACLs of a cluster. Raises ApiError if it has no authorizer, or denies this user."""
-    response = admin.ask(DescribeAclsRequest(**AclFilter().request_fields()))
+    response = admin.do(settled(ANY, DescribeAclsRequest(**AclFilter().request_fields())))
     refuse(response.error_code, response.error_message)
     return [
         AclCreation(
@@ -53,7 +53,7 @@ def write(target: Admin, acls: list[AclCreation]) -> list[str]:
     refused = []
     for begin in range(0, len(acls), AT_ONCE):
         some = acls[begin : begin + AT_ONCE]
-        results = target.ask(CreateAclsRequest(creations=some)).results
+        results = target.do(settled(ANY, CreateAclsRequest(creations=some))).results
         for acl, result in zip(some, results, strict=True):
             try:
                 refuse(result.error_code, result.error_message)
@@ -73,6 +73,6 @@ def _scram_users(admin: Admin) -> set[str]:
     with contextlib.suppress(KclusterError):  # cloud services do not have this request
         # Null also means all users, but Kafka 4.3 sends no answer when it has to refuse that.
         request = DescribeUserScramCredentialsRequest(users=[])
-        results = admin.do(answered(ANY, request), USERS_MS).results
+        results = admin.do(settled(ANY, request), USERS_MS).results
         return {each.user for each in results}
     return set()

@@ -188,7 +188,9 @@ class Topics:
     def _accepted(self, plan: TopicPlan, values: Values) -> Values:
         """Return the settings that the target allows. The plan gets a note about the others."""
         validate = self._validate_change if plan.partitions_before else self._validate_new
-        refused = _refused(values, lambda some: validate(plan, some))
+        # Kafka counts the partitions of a validation towards its quota, too (KIP-599).
+        small = msgspec.structs.replace(plan, partitions=1)
+        refused = _refused(values, lambda some: validate(small, some))
         for name, error in refused.items():
             text = f"the target refuses {name}={values[name]}"
             if name in self._request.settings and self._request.settings[name] == values[name]:
@@ -238,7 +240,7 @@ class Topics:
         request = ct.CreateTopicsRequest(
             topics=[topic], timeout_ms=ops.ORDER_MS, validate_only=True
         )
-        response = self._target.do(ops.ordered(request, lambda each: [each.topics[0].error_code]))
+        response = self._target.do(ops.ordered(request))
         result: ct.CreatableTopicResult = response.topics[0]
         ops.refuse(result.error_code, result.error_message)
         return result
@@ -253,7 +255,7 @@ class Topics:
             ],
         )
         request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=True)
-        [result] = self._target.ask(request).responses
+        [result] = self._target.do(ops.ordered(request)).responses
         ops.refuse(result.error_code, result.error_message)
 
     # --- writing

@@ -125,6 +125,7 @@ def test_a_password_goes_only_to_the_cluster_for_which_it_was_written(
 
 def test_a_password_without_a_cluster_is_for_any_address_but_not_for_a_saved_name(run: Run) -> None:
     assert run(f"topic ls -b {OTHER}", f"[topic.ls]\n{ALICE}") == [f"alice@{OTHER}"]
+    assert run(f"topic ls -b {OTHER}", f'cluster = "x"\n[topic.ls]\n{ALICE}') == [f"alice@{OTHER}"]
     assert run(f"topic ls -b {OTHER}", TOPIC_LS_CLIENT_CONFIG="admin") == [f"admin@{OTHER}"]
     assert run("topic ls -c saved", f"[topic.ls]\n{ALICE}") == [SAVED]
 

@@ -102,7 +102,7 @@ class Limited(ClusterOfLists):
 def validation(*names: str) -> Operation[Any]:
     topics = [ct.CreatableTopic(name=name) for name in names]
     request = ct.CreateTopicsRequest(topics=topics, validate_only=True)
-    return ops.ordered(request, lambda response: [response.topics[0].error_code])
+    return ops.ordered(request)
 
 
 @pytest.mark.parametrize(

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from kcluster.client_core.admin import Ask, Pause
+from kcluster.client_core.admin import Pause
 from kcluster.client_core.results import Config, Offset, Partition, Topic
 from kcluster.copying import settings
 from kcluster.copying.request import Request
 from kcluster.copying.topics import Topics
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.messages.create_topics import CreateTopicsRequest
-from kcluster.wire.messages.describe_configs import DescribeConfigsRequest
+from kcluster.wire.messages import create_topics as ct
+from kcluster.wire.messages import describe_configs as dc
+from kcluster.wire.messages import incremental_alter_configs as ac
+from kcluster.wire.messages.metadata import MetadataRequest
 
 BEFORE, AFTER, DIFFERENCE = settings.TIMESTAMP_LIMITS
 DEFAULTS = settings.CLEANUP_DEFAULTS | {"message.timestamp.type": "CreateTime"}
@@ -66,34 +67,26 @@ class Cluster:
         self.own = {name: value for name, value in own.items() if name not in removed}
         self.history.append(self.defaults | self.own)
 
-    def ask(self, request: Any) -> Any:
-        values = {each.name: each.value for each in request.resources[0].configs}
-        self._check(values, is_new=False)
-        return SimpleNamespace(responses=[SimpleNamespace(error_code=0, error_message=None)])
-
     def do(self, operation: Any, _timeout_ms: int = 0) -> Any:
-        step = next(operation)
-        assert isinstance(step, Ask)
-        found = SimpleNamespace(error_code=0, error_message=None, throttle_time_ms=0)
-        if isinstance(step.request, CreateTopicsRequest):
-            self._check({x.name: x.value for x in step.request.topics[0].configs}, is_new=True)
-            found.name = step.request.topics[0].name
-            found.configs = [SimpleNamespace(name=x, value=y) for x, y in self.defaults.items()]
-        elif isinstance(step.request, DescribeConfigsRequest):
-            rest = {"config_source": 1, "read_only": 0, "is_sensitive": 0, "documentation": None}
-            found.configs = [
-                SimpleNamespace(name=x.name, value=x.value, **rest) for x in self.configs("t")
-            ]
-        else:
-            return None
         try:
-            step = operation.send(
-                SimpleNamespace(topics=[found], results=[found], throttle_time_ms=0)
-            )
+            step = next(operation)
+            if not isinstance(step.request, MetadataRequest):
+                assert isinstance(operation.send(self._response(step.request)), Pause)
+                raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
         except StopIteration as end:
             return end.value
-        assert isinstance(step, Pause)
-        raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
+
+    def _response(self, request: Any) -> Any:
+        shown = self.configs("t")
+        if isinstance(request, ct.CreateTopicsRequest):
+            self._check({x.name: x.value for x in request.topics[0].configs}, is_new=True)
+            found = [ct.CreatableTopicConfigs(name=x, value=y) for x, y in self.defaults.items()]
+            return ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(configs=found)])
+        if isinstance(request, dc.DescribeConfigsRequest):
+            found = [dc.DescribeConfigsResourceResult(name=x.name, value=x.value) for x in shown]
+            return dc.DescribeConfigsResponse(results=[dc.DescribeConfigsResult(configs=found)])
+        self._check({x.name: x.value for x in request.resources[0].configs}, is_new=False)
+        return ac.IncrementalAlterConfigsResponse(responses=[ac.AlterConfigsResourceResponse()])
 
 
 def copied(source: Any, target: Any) -> str:
