@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
@@ -22,7 +21,7 @@ from kcluster import clock
 from kcluster.client.read_only import refuse_change
 from kcluster.client_core.exchange import Exchange, Outgoing
 from kcluster.client_core.explanation import Explanation
-from kcluster.client_core.negotiation import CORRELATION, Negotiation
+from kcluster.client_core.negotiation import CORRELATION, Negotiation, OnUnsupported
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.frame import parse_response_header, request_frame
 from kcluster.wire.message import decode
@@ -139,7 +138,7 @@ class Driver:
         core: Core,
         transport: Transport,
         *,
-        on_unsupported: Callable[[Outgoing], None] | None = None,
+        on_unsupported: OnUnsupported | None = None,
         logs_waits: bool = True,
     ) -> None:
         """See `Negotiation` for `on_unsupported`, and LOGGER for `logs_waits`."""

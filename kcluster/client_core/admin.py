@@ -13,9 +13,10 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from kcluster.client_core.exchange import Exchange, second_connection
+from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
@@ -68,7 +69,7 @@ class Pause:
 Step = Ask | Pause | list[Ask]
 Operation = Generator[Step, Any, T]
 """`yield Ask(...)` returns the response, or None if there was none. `yield [Ask(...), ...]` returns
-a list of those."""
+a list of those. Both raise ApiError with UNSUPPORTED_VERSION when a broker lacks a request."""
 
 
 @dataclass(slots=True)
@@ -110,6 +111,12 @@ class AdminCore:
         if not running.is_done:
             self._end(running, None, None)
 
+    def unsupported(self, outgoing: Outgoing, error: ApiError) -> None:
+        """For the driver: the broker does not support this request. The error takes the place of
+        the response, so it reaches only the operation that has sent the request."""
+        outcome: Any = error
+        self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, outcome))
+
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
         for running in [each for each in self._running if each.deadline_ms <= now_ms]:
@@ -126,7 +133,9 @@ class AdminCore:
 
     def _advance(self, running: Running[Any], outcome: Any, now_ms: int) -> None:
         try:
-            step = running.operation.send(outcome)
+            operation = running.operation
+            is_error = isinstance(outcome, ApiError)
+            step = operation.throw(outcome) if is_error else operation.send(outcome)
         except StopIteration as end:
             self._end(running, end.value, None)
             return
@@ -184,6 +193,9 @@ class AdminCore:
             if isinstance(response, MetadataResponse):
                 self.exchange.learn_brokers(response)
             if running.is_done or running.step != number:
+                return
+            if isinstance(response, ApiError):
+                self._advance(running, response, now_ms)
                 return
             running.answers[index] = response
             running.missing -= 1

@@ -357,7 +357,9 @@ class Membership(Member):
     def _ask_to_leave(self, reason: str, now_ms: int) -> None:
         members = [MemberIdentity(member_id=self.member_id, reason=reason)]
         self._ask(
-            LeaveGroupRequest(group_id=self.coordination.key, members=members),
+            LeaveGroupRequest(
+                group_id=self.coordination.key, member_id=self.member_id, members=members
+            ),
             LEAVE_GROUP_VERSION,
             self._leave_answered,
             now_ms,

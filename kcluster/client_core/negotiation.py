@@ -31,6 +31,8 @@ LOWEST: Final = {METADATA: 4}
 """The lowest versions that the client uses, where older ones lack a field that it needs: a Metadata
 request below version 4 always creates missing topics."""
 
+OnUnsupported = Callable[[Outgoing, ApiError], None]
+
 
 @dataclass(slots=True)
 class _Pending:
@@ -41,9 +43,9 @@ class _Pending:
 
 
 class Negotiation:
-    def __init__(self, on_unsupported: Callable[[Outgoing], None] | None = None) -> None:
-        """`on_unsupported` is called with each request that its broker does not support. Without
-        it, such a request raises ApiError."""
+    def __init__(self, on_unsupported: OnUnsupported | None = None) -> None:
+        """`on_unsupported` is called with each request that its broker does not support, and with
+        the error. Without it, such a request raises that error."""
         self._on_unsupported = on_unsupported
         self._served: dict[int, dict[int, tuple[int, int]]] = {}
         """(lowest, highest) supported version, by connection and API key."""
@@ -95,16 +97,17 @@ class Negotiation:
         low, high = self._served[request.broker_id].get(api.key, (0, -1))
         version = min(request.version, high)
         if version < max(low, api.versions.low, LOWEST.get(api.key, 0)):
-            if self._on_unsupported is not None:
-                self._on_unsupported(request)
-                return False
-            raise ApiError(
+            error = ApiError(
                 ErrorCode.UNSUPPORTED_VERSION,
                 f"broker {request.broker_id} does not support {api.name}"
                 if high < 0
                 else f"broker {request.broker_id} supports {api.name} only in versions"
                 f" {low}-{high}",
             )
+            if self._on_unsupported is None:
+                raise error
+            self._on_unsupported(request, error)
+            return False
         request.version = version
         return True
 

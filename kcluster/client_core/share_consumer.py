@@ -287,7 +287,7 @@ class ShareConsumerCore:
         """Why this consumer is no longer a member, if that is so."""
         return self.membership.problem
 
-    def unsupported(self, outgoing: Outgoing) -> None:
+    def unsupported(self, outgoing: Outgoing, _: ApiError) -> None:
         """The broker lacks the API of this request. That counts as the error UNSUPPORTED_VERSION,
         with which a broker answers whose share groups are turned off."""
         response = refusal(outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION)

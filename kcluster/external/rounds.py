@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
+from kcluster.errors import ApiError
 from kcluster.external import details, layout, offsets
 from kcluster.external.asking import REFUSED_MS, Ask, Question, Refused, Unanswered, Unsupported
 from kcluster.external.groups import Groups
@@ -131,7 +132,7 @@ class Rounds:
         }
         return dict(sorted((failed | self.known.unknown).items()))
 
-    def unsupported(self, request: Outgoing) -> None:
+    def unsupported(self, request: Outgoing, _: ApiError) -> None:
         """For the driver: the broker does not support this request."""
         self.exchange.arrived(request.correlation, request.request, self.known.now_ms)
 

@@ -12,7 +12,7 @@ from kcluster.client_core.explanation import Explanation
 from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import Acquired
 from kcluster.client_core.topic_view import Leader
-from kcluster.errors import ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.error_answers import refusal
 from kcluster.wire.messages import share_acknowledge as sa
@@ -366,6 +366,6 @@ def test_the_error_says_that_the_id_belongs_to_another_kind_of_group() -> None:
 
 def test_the_error_says_that_a_broker_has_no_share_groups() -> None:
     stage = Stage(joins=False)
-    stage.core.unsupported(stage.exchange.outgoing.pop())
+    stage.core.unsupported(stage.exchange.outgoing.pop(), ApiError(ErrorCode.UNSUPPORTED_VERSION))
     stage.wait(0)
     assert "has no share groups" in str(stage.core.problem)
