@@ -31,14 +31,19 @@ from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
 from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import fetch_request, list_offsets_request
-from kcluster.client_core.fetched_batch import FetchedBatch
+from kcluster.client_core.fetched_batch import (
+    OLD_FORMAT,
+    OLD_FORMAT_TEXT,
+    FetchedBatch,
+    readable_batches,
+)
 from kcluster.client_core.places import Consumed, From, Place, Progress
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
-from kcluster.wire.records import batches, check_crc
+from kcluster.wire.records import check_crc
 
 __all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
 
@@ -478,7 +483,8 @@ class ConsumerCore:
     def _read(
         self, state: AssignedPartition, buffer: memoryview, aborted: AbortedBatches | None
     ) -> None:
-        for position, header in batches(buffer):
+        found, code = readable_batches(buffer)
+        for position, header in found:
             if not check_crc(buffer, position, header.size):
                 message = f"{state.tp}: the batch at offset {header.base_offset} is damaged"
                 self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
@@ -492,3 +498,7 @@ class ConsumerCore:
             state.position = max(state.position, header.last_offset + 1)
             state.epochs.note(header.base_offset, header.leader_epoch)
             state.last_epoch = header.leader_epoch
+        if code:
+            why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
+            message = f"{state.tp}: the records at offset {state.position} {why}"
+            self._give_up(state, ApiError(code, message))

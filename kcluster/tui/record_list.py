@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.client.admin import Admin
+from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
 from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import figures
@@ -80,6 +81,8 @@ class RecordList(ListPage[Seen]):
         self._is_reading = False
         self._is_denied = False
         """The user may not read the topic. The page does not ask again, since brokers log that."""
+        self._old_format = ""
+        """A sentence about records that cannot be read; empty until the page has met some."""
         self._bell = threading.Event()
         """Wakes the thread."""
         self._of_thread = threading.local()
@@ -162,6 +165,10 @@ class RecordList(ListPage[Seen]):
     def fetched(self, found: tuple[Read, list[Part]] | None) -> None:
         if found is None:
             return
+        old = [part.range.partition for part in found[1] if part.error is OLD_FORMAT]
+        if old and not self._old_format:
+            self._old_format = f"partition {old[0]} has {OLD_FORMAT_TEXT}"
+            self.view.show_note(self._old_format, "warn")
         line = self._place(self.rows()) - self._first
         if self._took(*found):
             rows = [row for part in found[1] for row in part.rows]

@@ -13,11 +13,12 @@ from typing import Final, NamedTuple
 
 from kcluster.client_core.aborted_batches import AbortedBatches
 from kcluster.client_core.admin import Ask, Operation
+from kcluster.client_core.fetched_batch import readable_batches
 from kcluster.errors import ErrorCode
 from kcluster.wire.markers import decode_marker
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from kcluster.wire.record_search import Search
-from kcluster.wire.records import BatchHeader, Header, Record, batches, read_sized_parts
+from kcluster.wire.records import BatchHeader, Header, Record, read_sized_parts
 
 FETCH_VERSION: Final = 12
 FETCH_MS: Final = 5_000
@@ -183,7 +184,8 @@ def _take(
     is_settled = part.next < part.range.stable
     aborted = AbortedBatches(data.aborted_transactions or ())
     read = read_sized_parts if search is None else search.read_sized_parts
-    for position, header in batches(buffer):
+    found, code = readable_batches(buffer)
+    for position, header in found:
         is_aborted = aborted.has(header)
         if header.base_offset >= part.range.until:
             part.next = part.range.until
@@ -214,6 +216,8 @@ def _take(
                 del part.rows[limit:]
                 return
         part.next = min(part.range.until, header.last_offset + 1)
+    if part.next < part.range.until:
+        part.error = code
 
 
 def _seen(

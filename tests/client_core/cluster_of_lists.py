@@ -7,6 +7,8 @@ is appended once and in the order of its sequence numbers. The test advances the
 from __future__ import annotations
 
 import random
+import struct
+import zlib
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -69,6 +71,12 @@ class Log:
 
 
 DELETED = Log(leader=-1)
+
+
+def old_message(offset: int, value: bytes) -> bytes:
+    """A message of magic 1 without a key, as Kafka 0.10 stores it."""
+    body = struct.pack(">bbqii", 1, 0, 0, -1, len(value)) + value
+    return struct.pack(">qiI", offset, len(body) + 4, zlib.crc32(body)) + body
 
 
 class ClusterOfLists:

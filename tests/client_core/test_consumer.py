@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import re
 import struct
+from typing import Any
 
 import pytest
 
@@ -13,7 +14,7 @@ from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record, build_batch, crc_of
-from tests.client_core.cluster_of_lists import ClusterOfLists
+from tests.client_core.cluster_of_lists import ClusterOfLists, old_message
 
 TP = TopicPartition("orders", 0)
 
@@ -342,3 +343,23 @@ def test_a_pattern_without_topics_is_at_its_end() -> None:
     core = consumer()
     core.assign_matching(re.compile("nothing.*"), From(), 0)
     assert read(filled(), core) == []
+
+
+@pytest.mark.parametrize("size", [1, 100])
+def test_an_old_message_format_is_reported_after_the_records_before_it(size: int) -> None:
+    """The smaller message is shorter than the header of a batch."""
+
+    class Downgraded(ClusterOfLists):
+        def _FetchRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+            response = super()._FetchRequest(broker, request)
+            if request.topics[0].partitions[0].fetch_offset == 3:
+                response.responses[0].partitions[0].records = old_message(3, bytes(size))
+            return response
+
+    cluster, core = Downgraded(), consumer()
+    cluster.logs = filled().logs
+    core.assign("orders", None, From(), 0)
+    assert read(cluster, core) == [0, 1, 2]
+    [(tp, error)] = core.problems
+    assert (tp, error.code) == (TP, ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT)
+    assert "offset 3 have an old message format" in str(error) and "Kafka 0.11" in str(error)

@@ -100,6 +100,8 @@ class Records(RecordList):
         self.nothing = "no records; w writes one" if window.is_empty(logs) else "reading"
         if self._is_denied:
             self.nothing = DENIED
+        elif self._old_format:
+            self.nothing = self._old_format
         if not logs:
             return "deleted" if self._topic_id else ""
         if window.is_live:

@@ -9,6 +9,7 @@ import pytest
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records import Record
+from tests.client_core.cluster_of_lists import old_message
 from tests.registry import served
 from tests.tui.examples import NOON_MS
 from tests.tui.pages.conftest import Screen
@@ -85,6 +86,14 @@ def test_a_user_who_may_not_read_is_told_so(
     response = FetchResponse(responses=[FetchableTopicResponse(topic="made", partitions=[denied])])
     monkeypatch.setattr(screen.topic, "_answer", lambda ask: response)
     assert "reading" not in screen.see(SMALL, *OPEN_MADE, ["lacks the right READ"])
+
+
+def test_an_old_message_format_is_named(screen: Screen, monkeypatch: pytest.MonkeyPatch) -> None:
+    numbered(screen, 1)
+    old = PartitionData(partition_index=0, records=memoryview(old_message(0, b"x")))
+    response = FetchResponse(responses=[FetchableTopicResponse(topic="made", partitions=[old])])
+    monkeypatch.setattr(screen.topic, "_answer", lambda ask: response)
+    assert "reading" not in screen.see(SMALL, *OPEN_MADE, ["an old message format"], lambda: None)
 
 
 def test_the_list_goes_on_above_the_first_row(screen: Screen) -> None:
