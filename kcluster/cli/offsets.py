@@ -23,7 +23,7 @@ from kcluster.client.trimming import REASONS, first_kept
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP, delete_records
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Offset, Topic
-from kcluster.errors import EXIT_UNHEALTHY, ApiError, UsageError
+from kcluster.errors import EXIT_UNHEALTHY, ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition
 
 app = typer.Typer()
@@ -59,7 +59,7 @@ def offsets(
         topic, partitions = kafka.find_topic(admin, name, at_cluster)
         earliest = _offsets(admin, topic, partitions, EARLIEST)
         latest = _offsets(admin, topic, partitions, LATEST)
-        youngest = _offsets(admin, topic, partitions, MAX_TIMESTAMP)
+        youngest = _newest(admin, topic, partitions)
         since = _offsets(admin, topic, partitions, time.value) if time is not None else {}
     rows: list[dict[str, Any]] = []
     for index in partitions:
@@ -111,11 +111,25 @@ def _position(text: str, example: str, *places: Place) -> From:
 
 
 def _offsets(admin: Admin, topic: Topic, partitions: list[int], at: int) -> dict[int, Offset]:
-    """What the leaders answer for `at`, by partition. `at` is EARLIEST, LATEST, MAX_TIMESTAMP or a
-    time in ms. UsageError when a leader does not answer."""
+    """What the leaders answer for `at`, by partition. `at` is EARLIEST, LATEST or a time in ms.
+    UsageError when a leader does not answer."""
     with _reading_offsets(topic.name):
         found = admin.offsets([TopicPartition(topic.name, index) for index in partitions], at)
     return {tp.partition: each for tp, each in found.items()}
+
+
+def _newest(admin: Admin, topic: Topic, partitions: list[int]) -> dict[int, Offset]:
+    """The records with the largest timestamps. If a leader cannot look them up, this says so, and
+    their offsets are -1."""
+    with _reading_offsets(topic.name):
+        try:
+            wanted = [TopicPartition(topic.name, index) for index in partitions]
+            return {tp.partition: at for tp, at in admin.offsets(wanted, MAX_TIMESTAMP).items()}
+        except ApiError as error:
+            if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+                raise
+            output.note(f"the newest records are not known: {error}")
+            return dict.fromkeys(partitions, Offset(-1, -1, -1))
 
 
 @contextmanager

@@ -2,7 +2,7 @@
 time, sends their requests and gives them the responses.
 
     exchange        requests without a response yet, and the leader of each partition: begin here
-    negotiation     the version of each request
+    negotiation     the version of each request; `needed_versions` finds the lowest possible one
     sign_in         the first requests on a connection whose client signs in; `mechanisms` has what
                     they carry, and `credentials` what the client proves with it
     waits           what a client waits for; `explanation` says it to the user
@@ -27,7 +27,8 @@ time, sends their requests and gives them the responses.
                     acquired records in a response
     admin           runs the operations of `operations`, `group_operations` and
                     `transaction_operations`; see also `results`. `share_operations` has the
-                    requests that only share groups need
+                    requests that only share groups need, and `group_types` those that describe
+                    each type of group
 
 `kcluster.client` runs them over real connections, `kcluster.sim` in simulated clusters.
 """

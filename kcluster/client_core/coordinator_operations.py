@@ -14,7 +14,7 @@ from kcluster.client_core.admin import ANY, Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.exchange import METADATA_VERSION
 from kcluster.client_core.operations import Reason, answered, refuse
-from kcluster.errors import ErrorCode
+from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import find_coordinator as fc
@@ -58,6 +58,16 @@ TRANSACTIONS: Final = Kind(1, "transactional id", TRANSACTIONS_TOPIC)
 
 Leaders = dict[TopicPartition, tuple[int, int]]
 """(broker id, leader epoch) by partition"""
+
+
+def if_supported(operation: Operation[T]) -> Operation[T | None]:
+    """The result of an operation; None if a broker does not support one of its requests."""
+    try:
+        return (yield from operation)
+    except ApiError as error:
+        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+            raise
+        return None
 
 
 # --- one coordinator ----------------------------------------------------------------------
@@ -127,7 +137,9 @@ def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[
         request = fc.FindCoordinatorRequest(
             key=some[0], key_type=kind.key_type, coordinator_keys=some
         )
-        response = yield from answered(broker, request, FIND_COORDINATOR_VERSION)
+        response = yield from if_supported(answered(broker, request, FIND_COORDINATOR_VERSION))
+        if response is None:
+            break
         for each in response.coordinators:
             if not each.error_code:
                 found.setdefault(each.node_id, []).append(each.key)
@@ -141,32 +153,27 @@ def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[in
     """Send a request that lists something to all coordinators. Returns (broker id, response) of
     each.
 
-    The result is always complete. Raises ApiError when some groups or transactional ids have no
-    coordinator until the operation times out."""
-    # The responses are used only if no leader has changed while they were collected; otherwise
+    Raises ApiError when some groups or transactional ids have no coordinator, or a broker that may
+    be one does not respond, until the operation times out."""
+    # The responses are used only if no coordinator has changed while they were collected; otherwise
     # everything is repeated.
     timeout_ms = FIRST_TIMEOUT_MS
     with Reason() as reason:
         while True:
-            described = yield from answered(ANY, _metadata(kind), METADATA_VERSION)
-            before = _leaders(kind, described)
+            before, brokers = yield from _coordinators(kind)
             if lost := [tp for tp, (leader, _) in before.items() if leader == NO_LEADER]:
                 yield from reason.wait(
                     ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{min(lost)} has no leader"
                 )
                 continue
-            brokers = sorted({leader for leader, _ in before.values()})
-            if any(t.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for t in described.topics):
-                # Few users may describe the topic. For the others, each broker may be a leader.
-                brokers = sorted(each.node_id for each in described.brokers)
             code = int(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-            if (yield from _know_that_they_lead(kind, brokers, before, timeout_ms)):
+            if brokers and (yield from _know_that_they_lead(kind, brokers, before, timeout_ms)):
                 responses = yield [
                     Ask(broker, request, timeout_ms=timeout_ms) for broker in brokers
                 ]
                 codes = [code if each is None else each.error_code for each in responses]
                 refused = next((each for each in codes if each in NOT_YET), None)
-                if refused is None and (yield from _topic_leaders(kind)) == before:
+                if refused is None and (yield from _coordinators(kind)) == (before, brokers):
                     break
                 code = refused or code
             timeout_ms = min(2 * timeout_ms, LAST_TIMEOUT_MS)
@@ -176,8 +183,15 @@ def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[in
     return list(zip(brokers, responses, strict=True))
 
 
-def _topic_leaders(kind: Kind) -> Operation[Leaders]:
-    return _leaders(kind, (yield from answered(ANY, _metadata(kind), METADATA_VERSION)))
+def _coordinators(kind: Kind) -> Operation[tuple[Leaders, list[int]]]:
+    """The leaders of the internal topic, and the ids of the brokers that may be coordinators.
+
+    Without the topic, these are all brokers. Few users may describe it, and some cloud services
+    hide it by saying that it does not exist."""
+    response = yield from answered(ANY, _metadata(kind), METADATA_VERSION)
+    leaders = _leaders(kind, response)
+    ids = {leader for leader, _ in leaders.values()} or {each.node_id for each in response.brokers}
+    return leaders, sorted(ids)
 
 
 def _metadata(kind: Kind) -> MetadataRequest:
@@ -199,6 +213,8 @@ def _know_that_they_lead(
 ) -> Operation[bool]:
     """Whether each broker knows all partitions that it leads. A broker that does not know one yet
     would leave its groups or transactional ids out of the list."""
+    if not leaders:
+        return True
     responses = yield [
         Ask(broker, _metadata(kind), METADATA_VERSION, timeout_ms) for broker in brokers
     ]

@@ -17,18 +17,25 @@ from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     GROUPS,
+    LAST_TIMEOUT_MS,
     at_all_coordinators,
     at_coordinator,
     by_coordinator,
     find_coordinator,
+    if_supported,
     in_parts,
 )
-from kcluster.client_core.membership import CLASSIC, CONSUMER
+from kcluster.client_core.group_types import (
+    KNOWN_TYPES,
+    as_described,
+    as_listed,
+    describe_request,
+    listings,
+)
 from kcluster.client_core.offsets import (
     OFFSET_COMMIT_VERSION,
     OFFSET_FETCH_VERSION,
     fetch_request,
-    fetched,
 )
 from kcluster.client_core.operations import (
     EARLIEST,
@@ -38,13 +45,9 @@ from kcluster.client_core.operations import (
     refuse,
 )
 from kcluster.client_core.results import SHARE
-from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
+from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicPartition, by_topic
-from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, decode_assignment
-from kcluster.wire.message import Message
-from kcluster.wire.messages import consumer_group_describe as cd
 from kcluster.wire.messages import delete_groups as dg
-from kcluster.wire.messages import describe_groups as de
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_delete as od
@@ -52,18 +55,18 @@ from kcluster.wire.messages import offset_fetch as of
 
 if TYPE_CHECKING:
     from kcluster.client_core.share_operations import Starts
-    from kcluster.wire.messages import share_group_describe as sd
 
 DEAD: Final = "Dead"
-
-MOVED: Final = NOT_YET | {ErrorCode.GROUP_ID_NOT_FOUND}
-"""Errors after which the groups are listed again, because a listed group has moved or is gone."""
 
 OTHER_TYPE: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.ILLEGAL_GENERATION)
 """The errors of OffsetCommit for a share group: from version 9 on, and before it."""
 
-MEMBER_TYPES: Final = {0: CLASSIC, 1: CONSUMER}
-"""Member types in ConsumerGroupDescribe, from version 1 on."""
+DESCRIBE_ATTEMPTS: Final = 3
+"""A group is taken as it is listed when its coordinator has denied so often that it exists, and has
+listed it again each time."""
+
+Fetched = dict[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]
+"""The committed offsets of a group with their metadata. A partition may have an error instead."""
 
 
 def coordinator(group: str) -> Operation[int]:
@@ -77,18 +80,11 @@ def coordinator(group: str) -> Operation[int]:
 def groups() -> Operation[list[r.GroupListing]]:
     """List all groups with their types, sorted by name.
 
-    The list is always complete. Raises ApiError when some groups have no coordinator until the
-    operation times out."""
+    Raises ApiError when the list would be incomplete, because some groups have no coordinator or a
+    broker does not respond until the operation times out."""
     responses = yield from at_all_coordinators(GROUPS, ls.ListGroupsRequest())
-    found = [each for broker, response in responses for each in _listed(broker, response)]
-    return sorted(found, key=lambda each: each.group)
-
-
-def _listed(broker: int, response: ls.ListGroupsResponse) -> list[r.GroupListing]:
-    return [
-        r.GroupListing(each.group_id, each.group_state, each.protocol_type, each.group_type, broker)
-        for each in response.groups
-    ]
+    found = {each.group: each for id, response in responses for each in listings(id, response)}
+    return sorted(found.values(), key=lambda each: each.group)
 
 
 def describe_group(group: str) -> Operation[r.Group]:
@@ -101,7 +97,7 @@ def describe_group(group: str) -> Operation[r.Group]:
         found = yield from _described(listed)
         if found is not None:
             return found
-        yield Pause()
+        yield _wait_for(group)
 
 
 def _listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
@@ -112,11 +108,12 @@ def _listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | N
         GROUPS, group, request, lambda each: each.error_code, is_read_only=True
     )
     refuse(response.error_code)
-    return next((each for each in _listed(broker, response) if each.group == group), None), broker
+    return next((each for each in listings(broker, response) if each.group == group), None), broker
 
 
 def _is_share_group(group: str) -> Operation[bool]:
-    listed, _ = yield from _listing(group, [SHARE])
+    # A broker that cannot filter by type has no share groups.
+    listed, _ = (yield from if_supported(_listing(group, [SHARE]))) or (None, None)
     return listed is not None and listed.type == SHARE
 
 
@@ -137,59 +134,62 @@ def describe_groups(
             # A request of its own shows why a group was left out.
             group = described.get(each.group) or (yield from _described(each))
             if group is None:
+                yield _wait_for(each.group)
                 break
             found.append(group)
         else:
             return (yield from _with_offsets(found, chosen)) if with_offsets else found
-        yield Pause()
+
+
+def _wait_for(group: str) -> Pause:
+    return Pause(why=f"the coordinator of group {group} has not described it yet")
 
 
 def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
     """The state and members of a listed group; None if it has moved, changed or gone since."""
-    request = _describe_request(listed.type, [listed.group])
-    response = yield Ask(listed.coordinator, request, timeout_ms=FIRST_TIMEOUT_MS)
-    if response is None:
-        return None
-    [group] = response.groups
-    if group.error_code in MOVED or group.group_state == DEAD:
-        return None
-    refuse(group.error_code, group.error_message)
-    return _group(listed, group)
+    if listed.type not in KNOWN_TYPES:
+        return as_listed(listed)
+    for _ in range(DESCRIBE_ATTEMPTS):
+        responses = yield from if_supported(_describe([listed]))
+        if responses is None:
+            break
+        if not responses or responses[0].error_code in NOT_YET:
+            return None
+        [group] = responses
+        if group.error_code != ErrorCode.GROUP_ID_NOT_FOUND and group.group_state != DEAD:
+            refuse(group.error_code, group.error_message)
+            return as_described(listed, group)
+        again, _ = yield from _listing(listed.group, [])
+        if again is None or (again.type, again.coordinator) != (listed.type, listed.coordinator):
+            return None
+    return as_listed(listed)
 
 
-def _describe_request(type: str, names: list[str]) -> Message:
-    if type == SHARE:
-        from kcluster.wire.messages import share_group_describe as sd  # noqa: PLC0415 - rare
-
-        return sd.ShareGroupDescribeRequest(group_ids=names)
-    if type == CONSUMER:
-        return cd.ConsumerGroupDescribeRequest(group_ids=names)
-    return de.DescribeGroupsRequest(groups=names)
-
-
-def _group(listed: r.GroupListing, group: Any) -> r.Group:
-    """`group` is a part of the response to `_describe_request`."""
-    if listed.type == SHARE:
-        return _share_group(listed, group)
-    return (_consumer_group if listed.type == CONSUMER else _classic_group)(listed, group)
+def _describe(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
+    """The parts for these groups in the responses that have arrived."""
+    names: dict[tuple[int, str], list[str]] = {}
+    for each in listed:
+        names.setdefault((each.coordinator, each.type), []).append(each.group)
+    responses = yield [
+        Ask(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
+        for (coordinator, type), some in in_parts(names)
+    ]
+    return [each for response in responses if response is not None for each in response.groups]
 
 
 def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
     """The states and members of listed groups, with one request for many groups of a coordinator
-    and protocol. Groups that have moved, changed or gone since are left out."""
-    by_name = {each.group: each for each in listed}
-    names: dict[tuple[int, str], list[str]] = {}
-    for each in by_name.values():
-        names.setdefault((each.coordinator, each.type), []).append(each.group)
-    responses = yield [
-        Ask(coordinator, _describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
-        for (coordinator, type), some in in_parts(names)
-    ]
+    and type. Groups that cannot be described, or have moved, changed or gone, are left out."""
+    by_name = {each.group: each for each in listed if each.type in KNOWN_TYPES}
+    parts = yield from if_supported(_describe(by_name.values()))
+    if parts is None:
+        parts = []
+        for type in KNOWN_TYPES:
+            of_type = [each for each in by_name.values() if each.type == type]
+            parts += (yield from if_supported(_describe(of_type))) or []
     return [
-        _group(by_name[each.group_id], each)
-        for response in responses
-        if response is not None
-        for each in response.groups
+        as_described(by_name[each.group_id], each)
+        for each in parts
         if not each.error_code and each.group_state != DEAD
     ]
 
@@ -197,12 +197,27 @@ def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]
 def committed_by_listed(
     listed: Iterable[r.GroupListing],
 ) -> Operation[dict[str, dict[TopicPartition, int]]]:
-    """The committed offsets of listed groups by the group's name, with one request for many groups
-    of a coordinator (KIP-709). Share groups, and groups that have moved or gone since, are left
-    out."""
+    """The committed offsets of the groups of `fetch_listed`, except of those with an error in a
+    partition. `committed` raises that error."""
+    return {
+        name: {tp: each.committed_offset for tp, each in found.items()}
+        for name, found in (yield from fetch_listed(listed)).items()
+        if not any(each.error_code for each in found.values())
+    }
+
+
+def fetch_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
+    """What listed groups have committed, by the group's name. Share groups are left out, and so are
+    groups with an error, such as those that have moved since."""
     names: dict[int, list[str]] = {}
     for each in {each.group: each for each in listed if each.type != SHARE}.values():
         names.setdefault(each.coordinator, []).append(each.group)
+    found = yield from if_supported(_fetch_together(names))
+    return (yield from _fetch_singly(names)) if found is None else found
+
+
+def _fetch_together(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
+    """Send one request for many groups of a coordinator (KIP-709, Kafka 3.0)."""
     responses = yield [
         Ask(
             coordinator,
@@ -215,16 +230,43 @@ def committed_by_listed(
         for coordinator, some in in_parts(names)
     ]
     return {
-        group.group_id: {
-            TopicPartition(topic.name, each.partition_index): each.committed_offset
-            for topic in group.topics
-            for each in topic.partitions
-            if not each.error_code and each.committed_offset >= 0
-        }
+        group.group_id: _partitions(group)
         for response in responses
         if response is not None
         for group in response.groups
         if not group.error_code
+    }
+
+
+def _fetch_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
+    """Send one request for each group, and at most KEYS_PER_REQUEST of them at a time."""
+    found = {}
+    for coordinator, some in in_parts(names):
+        requests = [fetch_request(name, None, require_stable=False) for name in some]
+        responses = yield [
+            Ask(coordinator, each, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS) for each in requests
+        ]
+        for name, response in zip(some, responses, strict=True):
+            if response is not None and not (group := _only_group(response)).error_code:
+                found[name] = _partitions(group)
+    return found
+
+
+def _only_group(
+    response: of.OffsetFetchResponse,
+) -> of.OffsetFetchResponse | of.OffsetFetchResponseGroup:
+    """The part for the group. Before version 8, that is the response itself."""
+    return response.groups[0] if response.groups else response
+
+
+def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
+    """The partitions with an offset or an error. One that does not exist has neither."""
+    return {
+        TopicPartition(topic.name, each.partition_index): each
+        for topic in group.topics
+        for each in topic.partitions
+        if (each.error_code or each.committed_offset >= 0)
+        and each.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     }
 
 
@@ -235,92 +277,7 @@ def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, St
         return {}
     from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
-    return (yield from share_operations.starts_by_listed(wanted))
-
-
-def _classic_group(listed: r.GroupListing, group: de.DescribedGroup) -> r.Group:
-    members = [
-        r.GroupMember(
-            each.member_id,
-            each.group_instance_id,
-            each.client_id,
-            each.client_host.removeprefix("/"),
-            assigned(group.protocol_type, each.member_assignment),
-        )
-        for each in group.members
-    ]
-    return r.Group(
-        listed.group,
-        group.group_state,
-        group.protocol_type,
-        group.protocol_data,
-        listed.coordinator,
-        _in_order(members),
-    )
-
-
-def _consumer_group(listed: r.GroupListing, group: cd.DescribedGroup) -> r.Group:
-    members = [
-        r.GroupMember(
-            each.member_id,
-            each.instance_id,
-            each.client_id,
-            each.client_host.removeprefix("/"),
-            _partitions(each.assignment),
-            each.member_epoch,
-            _partitions(each.target_assignment),
-            MEMBER_TYPES.get(each.member_type, ""),
-        )
-        for each in group.members
-    ]
-    return r.Group(
-        listed.group,
-        group.group_state,
-        PROTOCOL_TYPE,
-        group.assignor_name,
-        listed.coordinator,
-        _in_order(members),
-        type=CONSUMER,
-        epoch=group.group_epoch,
-        assignment_epoch=group.assignment_epoch,
-    )
-
-
-def _share_group(listed: r.GroupListing, group: sd.DescribedGroup) -> r.Group:
-    members = [
-        r.GroupMember(
-            each.member_id, None, each.client_id, each.client_host.removeprefix("/"),
-            own := _partitions(each.assignment), each.member_epoch, own, SHARE,
-        )
-        for each in group.members
-    ]  # fmt: skip
-    return r.Group(
-        listed.group, group.group_state, SHARE, group.assignor_name, listed.coordinator,
-        _in_order(members), [], SHARE, group.group_epoch, group.assignment_epoch,
-    )  # fmt: skip
-
-
-def _in_order(members: list[r.GroupMember]) -> list[r.GroupMember]:
-    return sorted(members, key=lambda each: (each.client_id, each.member))
-
-
-def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:
-    return sorted(
-        TopicPartition(topic.topic_name, index)
-        for topic in assignment.topic_partitions
-        for index in topic.partitions
-    )
-
-
-def assigned(protocol_type: str, assignment: bytes) -> list[TopicPartition]:
-    """The partitions in a member's assignment. Only the format of consumers is known; for other
-    protocol types the result is empty."""
-    if protocol_type != PROTOCOL_TYPE:
-        return []
-    try:
-        return sorted(decode_assignment(assignment))
-    except RemoteProtocolError:
-        return []
+    return (yield from if_supported(share_operations.starts_by_listed(wanted))) or {}
 
 
 def committed(
@@ -330,36 +287,42 @@ def committed(
 
     Each is the next offset to read; for a share group, its start offset. Partitions without one are
     left out. With `require_stable`, which only consumer groups have, wait for the end of open
-    transactions that commit offsets of the partitions (KIP-447)."""
+    transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
+    coordinator refuses the group or one of the partitions."""
     wanted = None if partitions is None else list(partitions)
-
-    def code_of(response: of.OffsetFetchResponse) -> ErrorCode:
-        code, found = fetched(response)
-        codes = {code} | {ErrorCode(each.error_code) for _, each in found}
-        unstable = ErrorCode.UNSTABLE_OFFSET_COMMIT
-        return unstable if unstable in codes else code
-
-    response, _ = yield from at_coordinator(
-        GROUPS,
-        group,
-        fetch_request(group, wanted, require_stable=require_stable),
-        code_of,
-        OFFSET_FETCH_VERSION,
-        is_read_only=True,
-    )
-    code, found = fetched(response)
-    result = {
-        tp: each.committed_offset
-        for tp, each in found
-        if each.error_code == ErrorCode.NONE and each.committed_offset >= 0
-    }
-    if not result and not require_stable and (yield from _is_share_group(group)):
+    code, found = yield from _fetch(group, wanted, require_stable=require_stable)
+    if not found and not require_stable and (yield from _is_share_group(group)):
         from kcluster.client_core.share_operations import known, starts  # noqa: PLC0415 - rare
 
         every = known((yield from starts(group)))
         return every if wanted is None else {tp: every[tp] for tp in wanted if tp in every}
     refuse(code, None, f"group {group}")
-    return result
+    for tp, each in found.items():
+        refuse(each.error_code, None, f"the offset of group {group} in {tp}")
+    return {tp: each.committed_offset for tp, each in found.items()}
+
+
+def fetch(group: str) -> Operation[Fetched]:
+    """What a group has committed. Raises ApiError for an error of the whole group."""
+    code, found = yield from _fetch(group, None, require_stable=False)
+    refuse(code, None, f"group {group}")
+    return found
+
+
+def _fetch(
+    group: str, partitions: list[TopicPartition] | None, *, require_stable: bool
+) -> Operation[tuple[int, Fetched]]:
+    def code_of(response: of.OffsetFetchResponse) -> int:
+        part = _only_group(response)
+        codes = (each.error_code for each in _partitions(part).values())
+        return part.error_code or next((code for code in codes if code in NOT_YET), 0)
+
+    request = fetch_request(group, partitions, require_stable=require_stable)
+    response, _ = yield from at_coordinator(
+        GROUPS, group, request, code_of, OFFSET_FETCH_VERSION, is_read_only=True
+    )
+    part = _only_group(response)
+    return part.error_code, _partitions(part)
 
 
 def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operation[list[r.Group]]:
@@ -375,7 +338,13 @@ def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operati
                 shared[name] = yield from share_operations.starts(name)
             by_group[name] = {tp: each.offset for tp, each in shared[name].items()}
         elif name not in by_group:
-            by_group[name] = yield from committed(name)
+            try:
+                by_group[name] = yield from committed(name)
+            except ApiError as error:
+                # Kafka answers so for a type of group that has no committed offsets.
+                if group.are_members_known or error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+                    raise
+                by_group[name] = {}
     wanted = {tp for each in by_group.values() for tp in each}
     wanted.update(tp for group in found for each in group.members for tp in each.partitions)
     known = yield from led(wanted)
@@ -476,14 +445,18 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
 
 
 def commit(
-    group: str, offsets: Mapping[TopicPartition, int], *, share: bool | None = None
+    group: str,
+    offsets: Mapping[TopicPartition, int],
+    *,
+    share: bool | None = None,
+    metadata: Mapping[TopicPartition, str] | None = None,
 ) -> Operation[None]:
     """Commit offsets for a group that has no members. Each is the next offset to read.
 
     A share group gets them as start offsets, and forgets its records in flight. `share` says
     whether the group must be a share group; with None it may have any type. A group that does not
-    exist is created: as a share group if `share` is True. Raises ApiError when the group has
-    members."""
+    exist is created: as a share group if `share` is True. `metadata` has the texts that are stored
+    with offsets; share groups have none. Raises ApiError when the group has members."""
     if share:
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
@@ -497,6 +470,7 @@ def commit(
                     oc.OffsetCommitRequestPartition(
                         partition_index=index,
                         committed_offset=offsets[TopicPartition(topic, index)],
+                        committed_metadata=(metadata or {}).get(TopicPartition(topic, index), ""),
                     )
                     for index in indexes
                 ],

@@ -3,6 +3,8 @@
     admit(request) --versions known?--> the request, in that version
                      no: ApiVersions is sent first, and the request waits for the response
 
+A request is never lowered to a version that cannot carry what it asks (`needed_versions.py`).
+
 This is needed only over TCP; over ZeroMQ, client and broker are of the same release. The versions
 of a broker are forgotten when its connection is lost, because it may have been upgraded since.
 
@@ -16,7 +18,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster import __version__
-from kcluster.client_core.exchange import Outgoing
+from kcluster.client_core.exchange import Outgoing, broker_of_connection
+from kcluster.client_core.needed_versions import RELEASES, unmet_need
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import METADATA, api_of
 from kcluster.wire.message import decode
@@ -96,20 +99,27 @@ class Negotiation:
         api = api_of(request.request)
         low, high = self._served[request.broker_id].get(api.key, (0, -1))
         version = min(request.version, high)
-        if version < max(low, api.versions.low, LOWEST.get(api.key, 0)):
-            error = ApiError(
-                ErrorCode.UNSUPPORTED_VERSION,
-                f"broker {request.broker_id} does not support {api.name}"
-                if high < 0
-                else f"broker {request.broker_id} supports {api.name} only in versions"
-                f" {low}-{high}",
-            )
-            if self._on_unsupported is None:
-                raise error
-            self._on_unsupported(request, error)
-            return False
-        request.version = version
-        return True
+        lowest = max(api.versions.low, LOWEST.get(api.key, 0))
+        why = f"supports {api.name} only in versions {low}-{high}"
+        if high < 0:
+            why = f"does not support {api.name}"
+        elif version >= max(low, lowest):
+            is_lowered = version < request.version
+            need = unmet_need(request.request, version, request.version) if is_lowered else None
+            if need is None:
+                request.version = version
+                return True
+            lowest, why = need.version, f"{why}, which cannot ask for {need.what}"
+        if high < lowest and (release := RELEASES.get(api.name, {}).get(lowest)):
+            why += f"; that needs Kafka {release} or later"
+        broker = broker_of_connection(request.broker_id)
+        # Brokers at bootstrap addresses have negative ids.
+        name = f"broker {broker}" if broker >= 0 else "the broker"
+        error = ApiError(ErrorCode.UNSUPPORTED_VERSION, f"{name} {why}")
+        if self._on_unsupported is None:
+            raise error
+        self._on_unsupported(request, error)
+        return False
 
 
 def _api_versions(broker: int, version: int) -> Outgoing:

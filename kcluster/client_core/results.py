@@ -14,6 +14,9 @@ from kcluster.model import TopicPartition
 SHARE: Final = "share"
 """The type of share groups (KIP-932)."""
 
+STREAMS: Final = "streams"
+"""The type of streams groups (KIP-1071)."""
+
 
 class Broker(msgspec.Struct, frozen=True):
     id: int
@@ -93,7 +96,8 @@ class GroupListing(msgspec.Struct, frozen=True):
     state: str
     protocol_type: str
     type: str
-    """classic, consumer or share; empty when the broker does not return it."""
+    """classic, consumer, share, streams, or a type of a later Kafka. It is empty before Kafka 3.8,
+    where all groups are classic."""
     coordinator: int
     """Broker id."""
 
@@ -110,7 +114,7 @@ class GroupMember(msgspec.Struct, frozen=True):
     target: list[TopicPartition] = []
     """Partitions that this member will have when the current rebalance has ended."""
     protocol: str = ""
-    """The protocol that the member uses: consumer, classic or share."""
+    """The protocol that the member uses: consumer, classic, share or streams."""
 
     @property
     def is_reconciled(self) -> bool:
@@ -142,7 +146,7 @@ class Group(msgspec.Struct, frozen=True):
     group: str
     state: str
     """Kafka's name for it: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling,
-    Stable or Dead."""
+    NotReady, Stable or Dead."""
     protocol_type: str
     protocol: str
     """The assignor, such as range, cooperative-sticky or uniform."""
@@ -151,10 +155,13 @@ class Group(msgspec.Struct, frozen=True):
     members: list[GroupMember]
     partitions: list[GroupOffset] = []
     type: str = "classic"
-    """The group protocol: classic, consumer or share."""
+    """The group protocol: classic, consumer, share, streams, or one of a later Kafka."""
     epoch: int | None = None
     """The group epoch. This field and the next are not set in classic groups."""
     assignment_epoch: int | None = None
+    are_members_known: bool = True
+    """False for a group that is listed but cannot be described, as one of a type that this client
+    does not know. `members` is empty then."""
 
     @property
     def is_active(self) -> bool:

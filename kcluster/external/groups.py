@@ -1,4 +1,4 @@
-"""The question about consumer groups and share groups, whose answers become events.
+"""The question about groups, whose answers become events.
 
 Each look lists the groups of a broker, and describes some of them: first those whose state has
 changed, then those that were described longest ago. So the cost of a look hardly grows with the
@@ -7,20 +7,18 @@ number of groups, but with thousands of them a rebalance can be told minutes lat
 
 from __future__ import annotations
 
-import contextlib
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from kcluster.errors import DENIALS, RemoteProtocolError
+from kcluster.client_core.group_types import KNOWN_TYPES, as_described, describe_request, listings
+from kcluster.client_core.results import SHARE, Group, GroupListing
+from kcluster.errors import DENIALS
 from kcluster.external.asking import REFUSED_MS, Ask, Question, check, lacks
 from kcluster.external.known import Known
-from kcluster.model import counted, first_names
-from kcluster.wire import consumer_protocol
-from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
-from kcluster.wire.messages.describe_groups import DescribedGroupMember, DescribeGroupsRequest
-from kcluster.wire.messages.list_groups import ListedGroup, ListGroupsRequest
+from kcluster.model import TopicPartition, counted, first_names
+from kcluster.wire.messages.list_groups import ListGroupsRequest
 
 DESCRIBED_MAX: Final = 200
 """The number of groups that one look at a broker describes."""
@@ -33,9 +31,6 @@ FORGET_MS: Final = 300_000
 NAMED_MAX: Final = 3
 """The text of an event names so many members or partitions, and counts the others."""
 
-CLASSIC: Final = ("", "classic")
-"""The type of a classic group, in ListGroups before version 5 and from then on."""
-
 EMPTY: Final = frozenset({"Empty", "Dead"})
 SETTLED: Final = EMPTY | {"Stable"}
 
@@ -45,7 +40,7 @@ class _Member:
     id: str
     name: str
     """Users see a member under this name, which has its client id and its host."""
-    partitions: Sequence[tuple[str, int]]
+    partitions: Sequence[TopicPartition]
 
 
 @dataclass(slots=True)
@@ -65,67 +60,52 @@ class Groups:
     _groups: dict[str, _Group] = field(default_factory=dict)
     _due_ms: dict[int, int] = field(default_factory=dict)
     """The time of the next look at each broker that has listed its groups before."""
+    _of_other_types: dict[int, int] = field(default_factory=dict)
+    """The number of groups of each broker whose type this client does not know."""
 
     def question(self, known: Known, id: int) -> Question:
         if known.now_ms < self._due_ms.get(id, 0):
             return
         response = yield Ask(ListGroupsRequest(), len(self._groups) // 10)
         check(response.error_code, "DESCRIBE on groups")
-        wanted = self._choose(known, id, response.groups)
-        self._due_ms[id] = known.now_ms + PAUSE_MS_PER_GROUP * len(response.groups)
-        # Only ListGroups 5 tells the type, and older brokers have classic groups only (KIP-848).
-        if names := [each.group_id for each in wanted if each.group_type.lower() == "consumer"]:
-            described = yield Ask(ConsumerGroupDescribeRequest(group_ids=names), 10 * len(names))
-            for each in described.groups:
-                members = [
-                    _Member(
-                        m.member_id,
-                        _name(m.instance_id or m.client_id, m.client_host),
-                        [
-                            (topic.topic_name, number)
-                            for topic in m.assignment.topic_partitions
-                            for number in topic.partitions
-                        ],
-                    )
-                    for m in each.members
-                ]
-                self._take(known, id, each.group_id, each.error_code, each.group_state, members)
-        if names := [each.group_id for each in wanted if each.group_type.lower() == "share"]:
-            from kcluster.wire.messages import share_group_describe as sd  # noqa: PLC0415 - rare
-
-            described = yield Ask(sd.ShareGroupDescribeRequest(group_ids=names), 10 * len(names))
-            for each in described.groups:
-                # Members share their partitions, so none moves from one to another.
-                members = [
-                    _Member(m.member_id, _name(m.client_id, m.client_host), ())
-                    for m in each.members
-                ]
-                self._take(known, id, each.group_id, each.error_code, each.group_state, members)
-        if names := [each.group_id for each in wanted if each.group_type.lower() in CLASSIC]:
-            described = yield Ask(DescribeGroupsRequest(groups=names), 10 * len(names))
-            for each in described.groups:
-                members = [_classic(member, each.protocol_type) for member in each.members]
-                self._take(known, id, each.group_id, each.error_code, each.group_state, members)
-        known.unknown.pop("groups", None)
+        listed = listings(id, response)
+        wanted = self._choose(known, id, listed)
+        self._due_ms[id] = known.now_ms + PAUSE_MS_PER_GROUP * len(listed)
+        self._of_other_types[id] = sum(each.type not in KNOWN_TYPES for each in listed)
+        for type in KNOWN_TYPES:
+            if some := {each.group: each for each in wanted if each.type == type}:
+                described = yield Ask(describe_request(type, list(some)), 10 * len(some))
+                for each in described.groups:
+                    if each.group_id in some:
+                        group = as_described(some[each.group_id], each)
+                        self._take(
+                            known, id, group.group, each.error_code, group.state, _members(group)
+                        )
+        reasons = []
         if hidden := sum(each.hidden_until_ms > 0 for each in self._groups.values()):
-            known.unknown["groups"] = lacks(f"DESCRIBE on {counted(hidden, 'group')}")
+            reasons.append(lacks(f"DESCRIBE on {counted(hidden, 'group')}"))
+        if others := sum(self._of_other_types.get(each, 0) for each in known.brokers):
+            reasons.append(f"kcluster does not know the type of {counted(others, 'group')}")
+        known.unknown.pop("groups", None)
+        if reasons:
+            known.unknown["groups"] = ", and ".join(reasons)
 
-    def _choose(self, known: Known, id: int, listed: list[ListedGroup]) -> list[ListedGroup]:
+    def _choose(self, known: Known, id: int, listed: list[GroupListing]) -> list[GroupListing]:
         """Take the list of a broker, and return the groups to describe."""
         now_ms, wanted = known.now_ms, []
         groups = self._groups = {
             name: each for name, each in self._groups.items() if now_ms < each.listed_ms + FORGET_MS
         }
         for each in listed:
-            if each.group_type.lower() not in (*CLASSIC, "consumer", "share"):
+            if each.type not in KNOWN_TYPES:
                 continue
-            group = groups.setdefault(each.group_id, _Group([] if id in self._due_ms else None))
+            group = groups.setdefault(each.group, _Group([] if id in self._due_ms else None))
             group.listed_ms = now_ms
-            if each.group_state in EMPTY:
-                self._take(known, id, each.group_id, 0, each.group_state, [])
+            if each.state in EMPTY:
+                self._take(known, id, each.group, 0, each.state, [])
             elif now_ms >= group.hidden_until_ms:
-                is_same = group.state == each.group_state or not each.group_state
-                if group.members is None and each.group_state in ("", "Stable"):
+                is_same = group.state == each.state or not each.state
+                if group.members is None and each.state in ("", "Stable"):
                     is_same = True  # There is nothing to compare it with.
                 wanted.append((is_same, group.described_ms, each))
         wanted.sort(key=lambda item: item[:2])
@@ -154,19 +134,16 @@ class Groups:
             known.note("group", "GroupStable", text, broker=id, group=name, members=len(members))
 
 
-def _name(client: str, host: str) -> str:
-    return f"{client or 'a client'}@{host.removeprefix('/')}"
-
-
-def _classic(member: DescribedGroupMember, protocol_type: str) -> _Member:
-    partitions: Sequence[tuple[str, int]] = ()
-    if protocol_type == consumer_protocol.PROTOCOL_TYPE:
-        # The leader of the group has written these bytes, and no broker has checked them.
-        with contextlib.suppress(RemoteProtocolError):
-            assigned = consumer_protocol.decode_assignment(member.member_assignment)
-            partitions = [(each.topic, each.partition) for each in assigned]
-    name = _name(member.group_instance_id or member.client_id, member.client_host)
-    return _Member(member.member_id, name, partitions)
+def _members(group: Group) -> list[_Member]:
+    # The members of a share group share their partitions, so none moves from one to another.
+    return [
+        _Member(
+            each.member,
+            f"{each.instance_id or each.client_id or 'a client'}@{each.host}",
+            () if group.type == SHARE else each.partitions,
+        )
+        for each in group.members
+    ]
 
 
 def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[str]:

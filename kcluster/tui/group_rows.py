@@ -46,6 +46,8 @@ def state(group: WatchedGroup) -> tuple[str, str]:
     """The state as a word, and its style."""
     if group.state in REBALANCES:
         return "rebalances", "warn"
+    if group.state == "NotReady":
+        return "not ready", "warn"
     return group.state.lower(), {"Stable": "good", "Empty": "dim"}.get(group.state, "bad")
 
 
@@ -90,9 +92,9 @@ def summary(
     course = group.course
     assignor = clean(group.described.protocol) if group.described is not None else ""
     facts = [
-        counted(len(group.members), "member"),
+        "members not known" if group.described is None else counted(len(group.members), "member"),
         f"coordinator: broker {group.coordinator}",
-        f"protocol: {group.listing.type}",
+        f"protocol: {clean(group.listing.type) or 'classic'}",
     ]
     if assignor and width >= ASSIGNOR_FROM:
         facts.append(f"assignor: {assignor}")

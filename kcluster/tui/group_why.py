@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from kcluster.client_core.group_types import KNOWN_TYPES
 from kcluster.client_core.results import GroupMember
 from kcluster.model import TopicPartition, counted, deleted_unread, member_name
 from kcluster.tui import figures
@@ -20,7 +21,8 @@ def why(group: WatchedGroup, watch: GroupWatch) -> str:
     """The first of the known causes that applies, the most certain ones first. It is "" while the
     rates are being measured."""
     stopped = _held_up if group.is_shared else _stopped_members
-    for cause in (_no_leader, _rebalance, _no_members, _transaction, stopped, _unowned):
+    causes = _no_leader, _not_ready, _rebalance, _no_members, _transaction, stopped, _unowned
+    for cause in causes:
         if (reason := cause(group, watch)) is not None:
             return clean(reason)
     return _speed(group)
@@ -38,6 +40,13 @@ def _no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
         return None
     verb = "has" if len(offline) == 1 else "have"
     return f"{names(offline)} {verb} no leader, so nobody can read there"
+
+
+def _not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """The state of a streams group whose topology cannot be set up (KIP-1071)."""
+    if group.state != "NotReady":
+        return None
+    return "it is not ready: topics of its topology are missing or have the wrong partitions"
 
 
 def _rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
@@ -117,6 +126,8 @@ def _held_up(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 def _unowned(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Partitions with lag that no member reads, for example after a change of the subscription."""
+    if group.listing.type not in KNOWN_TYPES:
+        return None
     owners = group.owners()
     free = [tp for tp in group.partitions if tp not in owners and group.course.lag_of(tp)]
     if not free:

@@ -75,7 +75,7 @@ class Api(msgspec.Struct, frozen=True):
 
 @functools.cache
 def _message_class(api_key: int, suffix: str) -> type[Message]:
-    api = APIS[api_key]
+    api = CLIENT_APIS[api_key]
     module = importlib.import_module(f"kcluster.wire.messages.{api.module}")
     found: type[Message] = getattr(module, api.name + suffix)
     return found
@@ -195,7 +195,10 @@ APIS: Final[dict[int, Api]] = {
 # fmt: on
 """The supported APIs, by key."""
 
-_BY_NAME: Final = {api.name: api for api in APIS.values()}
+CLIENT_APIS: Final = APIS | {89: _api(89, "StreamsGroupDescribe", "0", 0)}
+"""The APIs that the client can call, by key. It sends the additional ones only to other Kafkas."""
+
+_BY_NAME: Final = {api.name: api for api in CLIENT_APIS.values()}
 
 
 class ApiMessage(Message, gc=False):
@@ -214,4 +217,4 @@ class ApiMessage(Message, gc=False):
 
 def api_of(message: Any) -> Api:
     """The API of a request or a response."""
-    return APIS[message.KEY]
+    return CLIENT_APIS[message.KEY]

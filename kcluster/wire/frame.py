@@ -21,7 +21,7 @@ import msgspec
 from kcluster.errors import RemoteProtocolError
 from kcluster.limits import LIMITS
 from kcluster.wire import varint
-from kcluster.wire.apis import API_VERSIONS, APIS, Api, api_of
+from kcluster.wire.apis import API_VERSIONS, APIS, CLIENT_APIS, Api, api_of
 from kcluster.wire.encoding import size_of
 from kcluster.wire.message import Message, encode_parts
 
@@ -92,7 +92,7 @@ def parse_response_header(
     try:
         [correlation_id] = _CORRELATION.unpack_from(frame)
         position = _CORRELATION.size
-        if APIS[api_key].has_flexible_response_header(api_version):
+        if CLIENT_APIS[api_key].has_flexible_response_header(api_version):
             position = _skip_header_tags(memoryview(frame), position)
     except (struct.error, IndexError):
         raise RemoteProtocolError("a response header is cut short") from None
@@ -121,7 +121,7 @@ def response_frame(
     """The whole frame with its length prefix, as a list of parts. `body` is the result of
     `encode_parts`."""
     size = sum(map(size_of, body))
-    if APIS[api_key].has_flexible_response_header(api_version):
+    if CLIENT_APIS[api_key].has_flexible_response_header(api_version):
         head = _FLEXIBLE_RESPONSE.pack(size + 5, correlation_id)
     else:
         head = _PLAIN_RESPONSE.pack(size + 4, correlation_id)

@@ -235,16 +235,38 @@ def test_groups_are_not_listed_while_some_have_no_coordinator() -> None:
     assert late.value.code is ErrorCode.COORDINATOR_NOT_AVAILABLE
 
 
-def test_groups_are_listed_for_a_user_who_may_not_describe_their_topic() -> None:
-    class Hiding(Coordinated):
-        def _MetadataRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
-            code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-            denied = MetadataResponseTopic(name="__consumer_offsets", error_code=code)
-            response = super()._MetadataRequest(broker, request)
-            return msgspec.structs.replace(response, topics=[denied])
+class Hiding(Coordinated):
+    """Metadata has an error in place of `__consumer_offsets`, or leaves it out (None)."""
 
-    listed = run(Hiding(), group_operations.groups())
-    assert [each.group for each in listed] == ["classic", "modern"]
+    code: ErrorCode | None = None
+
+    def _MetadataRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        hidden = MetadataResponseTopic(name="__consumer_offsets", error_code=self.code or 0)
+        response = super()._MetadataRequest(broker, request)
+        return msgspec.structs.replace(response, topics=[hidden] if self.code else [])
+
+
+@pytest.mark.parametrize(
+    "code", [ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None]
+)
+def test_all_brokers_list_their_groups_when_their_topic_is_hidden(code: ErrorCode | None) -> None:
+    cluster = Hiding()
+    cluster.code = code
+    assert [each.group for each in run(cluster, group_operations.groups())] == ["classic", "modern"]
+    cluster.paused.add(COORDINATOR)
+    with pytest.raises(ApiError):
+        run(cluster, group_operations.groups())
+
+
+def test_a_broker_that_returns_while_groups_are_listed_is_asked_too() -> None:
+    class Returning(Hiding):
+        def _ListGroupsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+            self.down.clear()
+            return super()._ListGroupsRequest(broker, request)
+
+    cluster = Returning()
+    cluster.down.add(COORDINATOR)
+    assert len(run(cluster, group_operations.groups())) == 2
 
 
 def test_a_timeout_is_raised_with_the_error_of_the_coordinator() -> None:

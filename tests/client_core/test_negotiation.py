@@ -4,14 +4,23 @@ import pytest
 
 from kcluster.client_core.exchange import Outgoing
 from kcluster.client_core.negotiation import CORRELATION, Negotiation
+from kcluster.client_core.offsets import fetch_request
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.message import encode
+from kcluster.wire.apis import APIS, api_of
+from kcluster.wire.message import Message, encode
+from kcluster.wire.messages import delete_topics as dt
+from kcluster.wire.messages import leave_group as lg
+from kcluster.wire.messages import list_offsets as lo
+from kcluster.wire.messages import offset_fetch as of
+from kcluster.wire.messages import update_features as uf
 from kcluster.wire.messages.api_versions import (
     ApiVersion,
     ApiVersionsRequest,
     ApiVersionsResponse,
 )
+from kcluster.wire.messages.elect_leaders import ElectLeadersRequest
 from kcluster.wire.messages.fetch import FetchRequest, FetchResponse
+from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 
 
@@ -20,7 +29,7 @@ def fetch(broker: int = 1, correlation: int = 1) -> Outgoing:
 
 
 def answer(version: int = 3, error: ErrorCode = ErrorCode.NONE, **served: str) -> memoryview:
-    keys = {"fetch": 1, "metadata": 3, "api_versions": 18}
+    keys = {api.module: api.key for api in APIS.values()}
     response = ApiVersionsResponse(
         error_code=error,
         api_keys=[
@@ -91,3 +100,58 @@ def test_unsupported_apis_are_refused_and_metadata_that_creates_topics() -> None
     negotiation.admit(fetch())
     with pytest.raises(ApiError, match="does not support Fetch"):
         negotiation.answered(1, answer(metadata="0-12"))
+
+
+def lowered(request: Message, highest: int) -> int:
+    """The version in which a request is sent to a broker that has none above `highest`."""
+    api, negotiation = api_of(request), Negotiation()
+    negotiation.admit(Outgoing(1, 1, request, api.versions.high, api.response))
+    [released] = negotiation.answered(1, answer(**{api.module: f"0-{highest}"}))
+    return released.version
+
+
+def lookup(timestamp: int, isolation_level: int = 0) -> Message:
+    partition = lo.ListOffsetsPartition(timestamp=timestamp, current_leader_epoch=3)
+    topics = [lo.ListOffsetsTopic(partitions=[partition])]
+    return lo.ListOffsetsRequest(isolation_level=isolation_level, topics=topics)
+
+
+TWO_GROUPS = [of.OffsetFetchRequestGroup(group_id=name) for name in "ab"]
+DOWNGRADE = [uf.FeatureUpdateKey(upgrade_type=2)]
+
+
+@pytest.mark.parametrize(
+    ("asked", "needed", "why"),
+    [
+        (lookup(-3), 7, "the record with the largest timestamp; that needs Kafka 3.0 or later"),
+        (lookup(-5), 9, "the end of tiered storage; that needs Kafka 3.9 or later"),
+        (lookup(-1, isolation_level=1), 2, "the field isolation_level"),
+        (of.OffsetFetchRequest(group_id="a", groups=TWO_GROUPS), 8, "groups; that needs Kafka 3.0"),
+        (FindCoordinatorRequest(key="a", coordinator_keys=["a", "b"]), 4, "coordinator_keys"),
+        (dt.DeleteTopicsRequest(topics=[dt.DeleteTopicState(name="a")]), 6, "the field topics"),
+        (ElectLeadersRequest(election_type=1), 1, "the field election_type"),
+        (uf.UpdateFeaturesRequest(feature_updates=DOWNGRADE), 1, "the field upgrade_type"),
+    ],
+)
+def test_a_request_is_not_lowered_to_a_version_that_would_ask_something_else(
+    asked: Message, needed: int, why: str
+) -> None:
+    assert lowered(asked, needed) == needed
+    with pytest.raises(ApiError, match=why) as raised:
+        lowered(asked, needed - 1)
+    assert raised.value.code is ErrorCode.UNSUPPORTED_VERSION
+
+
+@pytest.mark.parametrize(
+    ("asked", "version"),
+    [
+        (lookup(-2), 1),
+        (fetch_request("a", None), 7),
+        (FindCoordinatorRequest(key="a", coordinator_keys=["a"]), 3),
+        (dt.DeleteTopicsRequest(topics=[dt.DeleteTopicState(name="a")], topic_names=["a"]), 5),
+        (ElectLeadersRequest(), 0),
+        (lg.LeaveGroupRequest(members=[lg.MemberIdentity(member_id="m", reason="closed")]), 4),
+    ],
+)
+def test_defaults_hints_and_repeated_fields_may_be_left_out(asked: Message, version: int) -> None:
+    assert lowered(asked, version) == version

@@ -158,10 +158,11 @@ def test_only_open_transactions_have_a_beginning() -> None:
     assert run(Transacted(), txn.describe_transactions(["idle", "nobody"])) == [idle]
 
 
-def test_a_cluster_without_transactions_is_asked_for_nothing_more() -> None:
-    cluster = AdministeredLists()
-    assert run(cluster, txn.describe_transactions()) == []
-    assert {type(each.request).__name__ for each in cluster.asked} == {"MetadataRequest"}
+def test_all_brokers_are_asked_when_the_topic_of_transactions_is_hidden() -> None:
+    cluster = Transacted()
+    cluster.delete(TRANSACTIONS_TOPIC)
+    found = run(cluster, txn.describe_transactions())
+    assert [each.transactional_id for each in found] == sorted(cluster.known) != []
 
 
 def test_a_producer_is_fenced_when_its_transaction_has_ended() -> None:

@@ -324,6 +324,13 @@ def test_a_rebalance_names_members_and_partitions(type: str) -> None:
     ]
 
 
+def test_a_group_of_an_unknown_type_is_counted_as_not_known() -> None:
+    kafka = MadeUpKafka()
+    kafka.groups = {"new": Group({"a": [0]}, type="future"), "old": Group({"a": [0]})}
+    found = external(kafka.run(kafka.watch(), 3).snapshot)
+    assert found.unknown == {"groups": "kcluster does not know the type of 1 group"}
+
+
 def test_members_of_a_share_group_join_and_no_partition_moves() -> None:
     kafka = MadeUpKafka()
     group = kafka.groups["jobs"] = Group({"a": [0]}, type="share")

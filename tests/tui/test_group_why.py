@@ -130,3 +130,14 @@ def test_the_partitions_of_a_stopped_member_are_not_compared_with_each_other() -
     compared = 0
     assert reason(watch).startswith("its members have committed nothing")
     assert compared < 10 * len(own)
+
+
+def test_a_streams_group_that_is_not_ready_says_so() -> None:
+    waiting = group("team", [member(1, [])], "NotReady", "streams")
+    assert "not ready" in reason(watched(Reading(waiting, lag=5, own=ORDERS)))
+
+
+def test_a_group_of_an_unknown_type_is_not_said_to_lack_members() -> None:
+    watch = watched(Reading(group("team", [], "Stable", "future"), lag=5, own=ORDERS))
+    watch.groups["team"].described = None
+    assert "no member" not in reason(watch)

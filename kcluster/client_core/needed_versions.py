@@ -1,0 +1,130 @@
+"""Finds the lowest version of an API that can carry what a request asks.
+
+The encoder leaves out a field that a version lacks, and an old broker takes a special timestamp for
+an ordinary one. Either way the broker would answer another request than the one that was meant. So
+a request needs the version that has introduced each of its fields with a value other than the
+default, unless DISPENSABLE has the field. Kafka's Java client raises UnsupportedVersionException in
+the same cases.
+
+Source: "ignorable" in Apache Kafka's message definitions.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from kcluster.wire.apis import api_of
+from kcluster.wire.plan import Field, Message, Struct, fields_of
+from kcluster.wire.types import WireType
+
+
+class Need(NamedTuple):
+    version: int
+    what: str
+    """The part of the request that needs this version, in words."""
+
+
+DISPENSABLE: Final = {
+    "ApiVersions": {"client_software_name", "client_software_version"},
+    "DescribeConfigs": {"include_documentation"},
+    "Fetch": {
+        "current_leader_epoch", "last_fetched_epoch", "log_start_offset", "rack_id",
+        "session_epoch", "session_id", "topic_id",
+    },
+    "JoinGroup": {"reason", "rebalance_timeout_ms"},
+    "LeaveGroup": {"reason"},
+    "ListOffsets": {"current_leader_epoch", "timeout_ms"},
+    "OffsetCommit": {"committed_leader_epoch", "topic_id"},
+    # Java's consumer, too, does without `require_stable` where brokers lack KIP-447.
+    "OffsetFetch": {"member_epoch", "member_id", "require_stable", "topic_id"},
+    "Produce": {"topic_id"},
+    "ShareFetch": {"share_acquire_mode"},
+    "SyncGroup": {"protocol_name", "protocol_type"},
+    "TxnOffsetCommit": {"committed_leader_epoch"},
+    "WriteTxnMarkers": {"transaction_version"},
+}  # fmt: skip
+"""The fields, by API, that are hints or additional checks: the request means the same without."""
+
+REPEATS: Final[dict[tuple[str, str], Callable[[Any], bool]]] = {
+    ("DeleteTopics", "topics"): lambda r: [each.name for each in r.topics] == r.topic_names,
+    ("FindCoordinator", "coordinator_keys"): lambda r: r.coordinator_keys == [r.key],
+    ("LeaveGroup", "members"): lambda r: [each.member_id for each in r.members] == [r.member_id],
+    ("OffsetFetch", "groups"): lambda r: [each.group_id for each in r.groups] == [r.group_id],
+}
+"""The fields that have replaced older ones. Each function says whether the older fields of a
+request have the same content."""
+
+SPECIAL_TIMESTAMPS: Final = {
+    -3: Need(7, "the record with the largest timestamp"),  # KIP-734
+    -4: Need(8, "the start of the local log"),  # KIP-405
+    -5: Need(9, "the end of tiered storage"),  # KIP-1005
+    -6: Need(11, "the first offset that waits for its upload"),  # KIP-1023
+}
+"""The values that ListOffsets takes in place of a timestamp, except those of all versions."""
+
+RELEASES: Final = {
+    "AlterPartitionReassignments": {1: "4.1"},
+    "AlterShareGroupOffsets": {0: "4.1"},
+    "ConsumerGroupDescribe": {0: "4.0"},
+    "ConsumerGroupHeartbeat": {0: "4.0", 1: "4.0"},
+    "DeleteShareGroupOffsets": {0: "4.1"},
+    "DescribeCluster": {1: "3.7", 2: "4.0"},
+    "DescribeShareGroupOffsets": {0: "4.1"},
+    "DescribeTopicPartitions": {0: "3.8"},
+    "DescribeTransactions": {0: "3.0"},
+    "FindCoordinator": {4: "3.0"},
+    "ListConfigResources": {1: "4.1"},
+    "ListGroups": {5: "3.8"},
+    "ListOffsets": {7: "3.0", 8: "3.5", 9: "3.9", 11: "4.2"},
+    "ListTransactions": {0: "3.0", 1: "3.8", 2: "4.1"},
+    "OffsetFetch": {8: "3.0"},
+    "ShareAcknowledge": {1: "4.1", 2: "4.2"},
+    "ShareFetch": {1: "4.1", 2: "4.2"},
+    "ShareGroupDescribe": {1: "4.1"},
+    "ShareGroupHeartbeat": {1: "4.1"},
+    "StreamsGroupDescribe": {0: "4.2"},
+}
+"""The first release of Apache Kafka that has a version of an API, for the versions that a request
+can need and that Kafka 2.8 lacks."""
+
+
+def unmet_need(request: Message, version: int, wanted: int) -> Need | None:
+    """What a request would lose if it were sent in `version` in place of the higher version
+    `wanted`; of several parts, the one that needs the highest version. None if it loses nothing."""
+    name = api_of(request).name
+    needs = list(_lost_fields(name, request, version, wanted))
+    if name == "ListOffsets":
+        topics = request.topics  # type: ignore[attr-defined]
+        asked = {each.timestamp for topic in topics for each in topic.partitions}
+        needs += [SPECIAL_TIMESTAMPS[each] for each in asked & SPECIAL_TIMESTAMPS.keys()]
+    return max((each for each in needs if each.version > version), default=None)
+
+
+def _lost_fields(api: str, struct: Struct, version: int, wanted: int) -> Iterator[Need]:
+    for field in _at_risk(api, type(struct), version, wanted):
+        value = getattr(struct, field.name)
+        if version not in field.versions:
+            repeats = REPEATS.get((api, field.name))
+            if value != field.default and not (repeats and repeats(struct)):
+                yield Need(field.versions.low, f"the field {field.name}")
+        elif value is not None:
+            for each in value if field.is_array else [value]:
+                yield from _lost_fields(api, each, version, wanted)
+
+
+@functools.cache
+def _at_risk(api: str, cls: type[Struct], version: int, wanted: int) -> tuple[Field, ...]:
+    """The indispensable fields that `version` lacks, and those that contain such fields. Produce
+    and Fetch usually have none, so their partitions are not visited."""
+    return tuple(
+        field
+        for field in fields_of(cls)
+        if wanted in field.versions
+        and field.name not in DISPENSABLE.get(api, ())
+        and (
+            version not in field.versions
+            or (not isinstance(field.type, WireType) and _at_risk(api, field.type, version, wanted))
+        )
+    )
