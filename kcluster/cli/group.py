@@ -80,7 +80,7 @@ def ls(
             "group": group.group,
             "state": group.state,
             "protocol": group.protocol,
-            "members": len(group.members),
+            "members": len(group.members) if group.are_members_known else None,
             "coordinator": group.coordinator,
             "protocol_type": group.protocol_type,
             "type": group.type,
@@ -154,11 +154,17 @@ def describe(
         note_deleted(
             {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
         )
-        if group.is_active and not any(p.member for p in group.partitions):
+        if not group.are_members_known:
+            output.note(_unknown_members(group))
+        elif group.is_active and not any(p.member for p in group.partitions):
             output.note(
                 f"no partitions are assigned to members of group {group.group}; its state is"
                 f" {group.state}"
             )
+
+
+def _unknown_members(group: Group) -> str:
+    return f"kcluster cannot read the members of group {group.group}, whose type is {group.type}"
 
 
 def _headline(group: Group) -> str:
@@ -169,9 +175,10 @@ def _headline(group: Group) -> str:
         if group.assignment_epoch != group.epoch:
             protocol += f", assigned {group.assignment_epoch}"
     lag = f"  lag {sum(lags):,}" if lags else ""
-    kind = "  share group" if group.type == SHARE else ""
+    kind = "" if group.type in ("classic", "consumer") else f"  {group.type} group"
+    members = len(group.members) if group.are_members_known else "not known"
     return (
-        f"{group.group}{kind}  {group.state}{protocol}  members {len(group.members)}"
+        f"{group.group}{kind}  {group.state}{protocol}  members {members}"
         f"  coordinator {group.coordinator}{lag}"
     )
 
@@ -190,6 +197,9 @@ def members(
     """
     with groups_of(cluster, bootstrap) as admin:
         [group] = _described(admin, [name], where(cluster, bootstrap), with_offsets=False)
+    if not group.are_members_known:
+        hint = f"kcluster group describe {shlex.quote(name)}{where(cluster, bootstrap)}"
+        raise UsageError(_unknown_members(group), "no request that it knows describes them", hint)
     if output_format is Format.JSON:
         members = [
             {

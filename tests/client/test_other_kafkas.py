@@ -1,0 +1,94 @@
+"""Admin and the commands on older and newer releases of Kafka. There is no cluster."""
+
+from __future__ import annotations
+
+import json
+from contextlib import nullcontext
+
+import pytest
+from typer.testing import CliRunner
+
+from kcluster.cli import group, kafka, offsets
+from kcluster.client_core import group_operations
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicPartition
+from tests.client.other_kafka import KAFKA_2_8, OtherKafka
+from tests.client_core.test_group_operations import ORDERS_0
+
+
+def test_a_streams_group_has_the_partitions_of_its_active_tasks() -> None:
+    cluster = OtherKafka()
+    cluster.types["app"], cluster.offsets["app"] = "streams", {ORDERS_0: (1, "")}
+    with cluster.admin() as admin:
+        app, classic, modern = admin.describe_groups()
+    assert (app.type, classic.type, modern.type) == ("streams", "classic", "consumer")
+    assert app.members[0].partitions == [TopicPartition("by-key", 2), ORDERS_0]
+    assert (app.partitions[1].lag, app.partitions[1].member) == (2, "m-3")
+
+
+@pytest.mark.parametrize("type", ["future", "streams", "Classic"])
+def test_a_group_that_cannot_be_described_is_shown_with_what_is_known(type: str) -> None:
+    """The type is unknown, or its request is missing, or DescribeGroups does not know the group."""
+    cluster = OtherKafka(StreamsGroupDescribe=-1)
+    cluster.types["app"], cluster.offsets["app"] = type, {ORDERS_0: (1, "")}
+    with cluster.admin() as admin:
+        app, *others = admin.describe_groups()
+        assert not admin.describe_group("app").are_members_known
+        described = admin.do(group_operations.describe_listed(admin.groups()))
+    assert (app.state, app.are_members_known, app.partitions[0].lag) == ("Stable", False, 2)
+    assert [len(each.members) for each in others] == [1, 1]
+    assert [each.group for each in described] == ["classic", "modern"]
+
+
+def test_commands_do_not_count_members_that_are_not_known(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = OtherKafka()
+    cluster.types["app"], cluster.errors["app"] = "future", ErrorCode.GROUP_ID_NOT_FOUND
+    monkeypatch.setattr(group, "groups_of", lambda *_: cluster.admin())
+    listed = json.loads(CliRunner().invoke(group.app, ["ls", "-o", "json"]).stdout)["groups"]
+    assert [(x["type"], x["members"]) for x in listed[:2]] == [("future", None), ("classic", 1)]
+    described = CliRunner().invoke(group.app, ["describe", "app"]).stdout
+    assert "app  future group  Stable  members not known" in described
+    assert "cannot read the members" in str(
+        CliRunner().invoke(group.app, ["members", "app"]).exception
+    )
+
+
+def test_kafka_2_8_returns_the_offsets_of_many_groups() -> None:
+    cluster = OtherKafka(**KAFKA_2_8)
+    cluster.types = {f"g{number}": "classic" for number in range(150)}
+    cluster.offsets = {f"g{number}": {ORDERS_0: (number, "")} for number in range(150)}
+    with cluster.admin() as admin:
+        found = admin.do(group_operations.committed_by_listed(admin.groups()))
+        assert admin.committed("none") == {}
+    assert found == {f"g{number}": {ORDERS_0: number} for number in range(150)}
+
+
+def test_kafka_2_8_has_offsets_but_no_newest_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    with OtherKafka(**KAFKA_2_8).admin() as admin:
+        monkeypatch.setattr(kafka, "admin_of", lambda *_: nullcontext(admin))
+        done = CliRunner().invoke(offsets.app, ["offsets", "orders", "-o", "json"])
+    [row] = json.loads(done.stdout)["partitions"]
+    assert (row["latest"], row["max_timestamp_offset"]) == (3, None)
+    assert "needs Kafka 3.0" in " ".join(done.stderr.split())
+
+
+def test_transactions_are_listed_without_their_topic_or_the_release_is_named() -> None:
+    with OtherKafka().admin() as admin:
+        assert [each.transactional_id for each in admin.transactions()] == ["pay"]
+    with OtherKafka(**KAFKA_2_8).admin() as admin:
+        with pytest.raises(ApiError, match=r"ListTransactions; that needs Kafka 3\.0 or later"):
+            admin.transactions()
+        assert admin.ids() == [1, 2, 3]
+
+
+def test_an_error_of_a_partition_is_not_taken_for_a_missing_offset() -> None:
+    cluster = OtherKafka()
+    cluster.offsets["classic"] = {ORDERS_0: (1, "")}
+    cluster.errors[ORDERS_0] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    with cluster.admin() as admin:
+        with pytest.raises(ApiError, match="classic in orders-0: TOPIC_AUTHORIZATION_FAILED"):
+            admin.committed("classic", [ORDERS_0])
+        with pytest.raises(ApiError, match="classic in orders-0"):
+            admin.describe_groups()
+        cluster.errors[ORDERS_0] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        assert admin.committed("classic", [ORDERS_0]) == {}
