@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-.PHONY: up setup setup-test setup-fuzz setup-browser test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots lock
+.PHONY: up setup setup-test setup-fuzz setup-browser test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-kafkas test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots lock
 
 up: $(RUN_READY)
 	@$(PY) -m kcluster.cli.main up
@@ -64,7 +64,7 @@ fix: $(TEST_READY)
 	$(PY) -m ruff check --fix .
 
 test-pure: $(TEST_READY)
-	$(PY) -m pytest -n auto -m "not live and not long and not java and not node and not browser and not clients and not environments"
+	$(PY) -m pytest -n auto -m "not live and not long and not java and not kafkas and not node and not browser and not clients and not environments"
 
 # Of real processes, four files at a time: they wait more than they work. Those of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.
@@ -94,6 +94,11 @@ test-long: $(TEST_READY)
 
 test-java: $(TEST_READY)
 	$(PY) -m pytest -n 0 -m "java"
+
+# The commands against one real broker of each of several releases of Apache Kafka, which Maven
+# copies into the user's cache. RELEASE=3.9.1 chooses one of them.
+test-kafkas: $(TEST_READY)
+	$(PY) -m pytest -n 0 -rs -m "kafkas" tests/kafkas $(if $(RELEASE),-k $(RELEASE))
 
 # npm installs the clients into the user's cache, once for each list of versions.
 test-node: $(TEST_READY)

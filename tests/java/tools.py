@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import pytest
@@ -62,18 +62,26 @@ def pom(coordinates: Iterable[str]) -> str:
 def jars() -> Path:
     """The folder that has them all. Skips, aloud, where there is no Java, or neither jars nor
     Maven."""
+    return fetched(coordinates(), jars_folder())
+
+
+def jars_folder() -> Path:
+    given = os.environ.get("KCLUSTER_KAFKA_JARS")
+    return Path(given) if given else Path.home() / ".cache" / "kafka-peer" / "libs"
+
+
+def fetched(names: Sequence[str], folder: Path) -> Path:
+    """Has Maven copy the jars with these coordinates into `folder`, unless they are there."""
     if shutil.which("java") is None:
         pytest.skip("java is not installed")
-    given = os.environ.get("KCLUSTER_KAFKA_JARS")
-    folder = Path(given) if given else Path.home() / ".cache" / "kafka-peer" / "libs"
-    wanted = [folder / f"{'-'.join(each.split(':')[1:])}.jar" for each in coordinates()]
+    wanted = [folder / f"{'-'.join(each.split(':')[1:])}.jar" for each in names]
     if all(jar.exists() for jar in wanted):
         return folder
     if shutil.which("mvn") is None:
-        pytest.skip(f"{folder} lacks jars of {LIST.name}, and mvn is not installed")
+        pytest.skip(f"{folder} lacks jars, and mvn is not installed")
     folder.mkdir(parents=True, exist_ok=True)
     file = folder / "pom.xml"
-    file.write_text(pom(coordinates()))
+    file.write_text(pom(names))
     copy = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
     subprocess.run(["mvn", "-q", "-B", "-f", str(file), *copy], check=True, timeout=900)
     return folder
@@ -126,11 +134,13 @@ def refusal(tool: str, *arguments: str, timeout_s: float = 120) -> str:
     return done.stdout + done.stderr
 
 
-def compiled(source: Path, into: Path) -> Path:
-    """The folder of its classes. Skips, aloud, where there is only a Java runtime."""
+def compiled(source: Path, into: Path, folder: Path | None = None) -> Path:
+    """The folder of its classes. `folder` has other jars than those of `jars.txt`. Skips, aloud,
+    where there is only a Java runtime."""
     if shutil.which("javac") is None:
         pytest.skip("javac is not installed")
-    subprocess.run(["javac", "-cp", f"{jars()}/*", "-d", into, source], check=True, timeout=120)
+    path = f"{folder or jars()}/*"
+    subprocess.run(["javac", "-cp", path, "-d", into, source], check=True, timeout=120)
     return into
 
 
