@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.client_core.aborted_batches import AbortedBatches
+from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, readable_batches
 from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.copying.link import Link
 from kcluster.copying.questions import FETCH, FETCH_UNCOMMITTED, LIST
@@ -21,15 +22,12 @@ from kcluster.wire.records import (
     LOG_APPEND_TIME,
     BatchHeader,
     Record,
-    batches,
     check_crc,
     read_parts,
 )
 
 OUT_OF_RANGE_MAX: Final = 20
 """How often a Fetch is repeated whose offset is out of range only in the view of that Fetch."""
-MAGIC_AT: Final = 16
-"""All message formats have their number at this position of a batch."""
 
 
 def digest(record: Record, *, has_time: bool = True) -> int:
@@ -218,15 +216,8 @@ def has_committed(link: Link, tp: TopicPartition, start: int, end: int) -> Work[
 
 def _batches(link: Link, position: int, records: bytes) -> list[tuple[int, BatchHeader]]:
     """The position and the header of each batch in a response. There is at least one."""
-    if records[MAGIC_AT : MAGIC_AT + 1] in (b"\0", b"\1"):
-        raise Stopped(
-            f"the records of {link.name} from offset {position} on have the message format of Kafka"
-            " before 0.11, which kcluster does not read"
-        )
-    try:
-        if not (found := list(batches(records))):
-            raise RemoteProtocolError("a batch is too short")
-    except RemoteProtocolError as error:
-        text = f"the records of {link.name} from offset {position} on are damaged: {error}"
-        raise Stopped(text) from None
+    found, code = readable_batches(records)
+    if not found:
+        why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
+        raise Stopped(f"the records of {link.name} from offset {position} on {why}")
     return found

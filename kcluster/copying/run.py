@@ -147,7 +147,7 @@ class Copy:
             text = "not copied with a part of the records, so programs can read all of that part"
             plan.notes.append(Problem("groups", text))
         else:
-            plan.groups = list(self._read_groups(plan.notes.append))
+            self._plan_groups()
             self._note_share_groups()
         if self._request.has_acls:
             self._plan_acls()
@@ -244,6 +244,16 @@ class Copy:
             }.get(error.code, f"the {side} does not show them: {error}")
             self.plan.notes.append(Problem("ACLs", f"not copied, since {why}"))
         self.plan.users_to_create = rights.missing_users(self._source, self._target, self._acls)
+
+    def _plan_groups(self) -> None:
+        plan = self.plan
+        found = self._read_groups(plan.notes.append)
+        plan.groups = [name for name, each in found.items() if each.offsets]
+        plan.notes += [Problem(f"group {name}", x.note) for name, x in found.items() if x.note]
+        names = [name for name, each in found.items() if any(each.metadata.values())]
+        if names and self._masks is not None:
+            text = f"the metadata of offsets is copied unmasked: {first_names(names, NAMED_MAX)}"
+            plan.notes.append(Problem("masks", text))
 
     def _read_groups(self, note: Callable[[Problem], None]) -> dict[str, groups.Offsets]:
         try:
