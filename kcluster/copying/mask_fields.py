@@ -51,10 +51,10 @@ class FieldMasker:
     ) -> Any:
         """Return the masked form of the value at `place`. `outer` is the rule for an object around
         it, which applies to all that has no rule of its own. Raises Unmaskable."""
-        if outer and not outer.keeps:
+        if searches and outer and not outer.keeps:
             searches = [each for each in searches if each.way is Way.AS_WRITTEN]
         rule = outer
-        if own := self.arrive(searches, place):
+        if searches and (own := self.arrive(searches, place)):
             rule, searches = own.rule, [each for each in searches if each.rest]
             if rule.keeps and own.is_named:  # The user has decided about this field.
                 written = (each for each in searches if each.way is Way.AS_WRITTEN)
@@ -97,6 +97,8 @@ class FieldMasker:
         place: FieldPath,
         rule: MaskRule | None,
     ) -> dict[str, Any]:
+        if not searches:
+            return {x: self.value(fields[x], searches, (*place, x), rule) for x in fields}
         self.parents_found.update(each.rule for each in searches if len(each.rest) == 1)
         return {
             name: self.value(fields[name], below, (*place, name), rule)

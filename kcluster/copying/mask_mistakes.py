@@ -57,10 +57,10 @@ def _likeness(one: str, other: str, *, counts_parts: bool) -> float:
     """A number up to 1 for similar names, and 0 for all others."""
     short, long = sorted((one, other), key=len)
     is_part = counts_parts and len(short) >= PART_LENGTH_MIN and short in long
-    if 2 * len(short) < len(long):
+    # Most pairs differ in so many letters that the slow comparison is not needed.
+    if sum(letter in long for letter in short) < LIKENESS_MIN * (len(short) + len(long)) / 2:
         return LIKENESS_MIN * is_part
-    matcher = SequenceMatcher(None, one, other)
-    if matcher.quick_ratio() >= LIKENESS_MIN and (ratio := matcher.ratio()) >= LIKENESS_MIN:
+    if (ratio := SequenceMatcher(None, one, other).ratio()) >= LIKENESS_MIN:
         return ratio
     is_swap = sorted(one) == sorted(other) and sum(map(str.__ne__, one, other)) == 2
     return LIKENESS_MIN * (is_part or is_swap)

@@ -17,7 +17,7 @@ import base64
 import contextlib
 import enum
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from kcluster.copying.mask_rules import FieldPath, MaskRule, plain
@@ -52,24 +52,26 @@ class Search(NamedTuple):
 
 def into_fields(searches: list[Search], fields: Mapping[str, Any]) -> dict[str, list[Search]]:
     """Return the searches that go on in each field of an object."""
-    masking = [each for each in searches if not each.rule.keeps]
-    lost = [each for each in masking if not _arrives(each, fields)]
-    found = {}
-    for name, value in fields.items():
-        below = into_field(searches, name, fields)
-        if not (name == "schema" and "payload" in fields):  # Connect's schema has no data.
-            below += [_elsewhere(x, name) for x in lost if not any(_steps(x, name, fields))]
-        if name in ENVELOPES:  # An envelope of the user's own may have an `id`, as its payload has.
-            inside = (_elsewhere(each, name) for each in masking)
-            below += [each for each in inside if _arrives(each, value)]
-        found[name] = list(dict.fromkeys(below))
+    found = {name: into_field(searches, name, fields) for name in fields}
+    for search in searches:
+        if search.rule.keeps:
+            continue
+        is_lost = not _arrives(search, fields) and _may_be_in(search, fields)
+        for name in fields if is_lost else fields.keys() & ENVELOPES:
+            below = _elsewhere(search, name)
+            # Connect's schema has no data, and a search that has entered a field looks on in it.
+            is_open = is_lost and not (name == "schema" and "payload" in fields)
+            is_open = is_open and not _steps(search, name, fields)
+            # An envelope of the user's own may have an `id`, as its payload has.
+            if is_open or (name in ENVELOPES and _arrives(below, fields[name])):
+                found[name] = list(dict.fromkeys([*found[name], below]))
     return found
 
 
 def into_field(searches: Iterable[Search], name: str, fields: Mapping[str, Any]) -> list[Search]:
     """Return the searches whose next name is the field `name`, which is one of `fields`."""
     found = [step for each in searches for step in _steps(each, name, fields)]
-    return [each for each in found if not _gives_way(each, found, name, fields)]
+    return found and [x for x in dict.fromkeys(found) if not _gives_way(x, found, name, fields)]
 
 
 def deciding(arrived: list[Search]) -> Search:
@@ -100,26 +102,34 @@ def is_in_text(search: Search, text: str) -> bool:
     return re.search(forms, text) is not None
 
 
-def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> Iterator[Search]:
+def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> list[Search]:
     rule, rest, way, _ = search
     spelled = plain(name)
-    if rest[0] in ("*", spelled):
-        yield Search(rule, rest[1:], way, rest[0] != "*")
-    if rule.keeps:
-        return
+    steps = [Search(rule, rest[1:], way, rest[0] != "*")] if rest[0] in ("*", spelled) else []
+    is_flat = "." in rest[0] or not spelled.isalnum()
+    if rule.keeps or not (is_flat or name in ENVELOPES or name == "value"):
+        return steps
     way = max(way, Way.EQUIVALENT)
-    if "." in rest[0] or _SEPARATOR.search(spelled):
-        wanted, given = _split(rest), _split([spelled])
-        if given and all(one in ("*", other) for one, other in zip(wanted, given, strict=False)):
-            yield Search(rule, wanted[len(given) :], way, is_named=False)
+    wanted, given = _split(rest), _split([spelled])
+    if is_flat and given and all(x in ("*", y) for x, y in zip(wanted, given, strict=False)):
+        steps.append(Search(rule, wanted[len(given) :], way, is_named=False))
     if name in ENVELOPES and ENVELOPES[name] in fields:
-        yield Search(rule, rest, way, is_named=False)
+        steps.append(Search(rule, rest, way, is_named=False))
         if name in _ROWS and rest[0] in _ROWS:  # Both have the same columns.
-            yield Search(rule, rest[1:], way, is_named=False)
+            steps.append(Search(rule, rest[1:], way, is_named=False))
     # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
     label = fields.get("name", fields.get("key")) if name == "value" else None
     if isinstance(label, str) and plain(label) == rest[0]:
-        yield Search(rule, rest[1:], way)
+        steps.append(Search(rule, rest[1:], way))
+    return steps
+
+
+def _may_be_in(search: Search, fields: Mapping[str, Any]) -> bool:
+    """A quick test that spares most records a search for an optional field: it is only true if
+    their text has the names, or has escapes or base64 that could hide these."""
+    text = plain(str(fields))
+    is_shown = all(name in text or not name.isalnum() for name in search.rest)
+    return is_shown or any(each in text for each in ("\\u", "eyj", "w3si"))
 
 
 def _elsewhere(search: Search, name: str) -> Search:

@@ -99,7 +99,7 @@ def test_what_is_missing_or_wrong_is_named(fields: dict[str, Any], says: str) ->
 @pytest.mark.parametrize(("user", "command"), [(ALICE, "acl rm"), ("User:", "acl ls")])
 def test_a_cluster_with_the_most_acls_suggests_to_remove_some(user: str, command: str) -> None:
     full: Any = SimpleNamespace(image=SimpleNamespace(acls=set(range(LIMITS.acls))))
-    admin: Any = SimpleNamespace(ask=lambda request: create_acls.decide(full, request, 3))
+    admin: Any = SimpleNamespace(do=lambda steps: create_acls.decide(full, next(steps).request, 3))
     rule = Acl(Resource.TOPIC, Pattern.LITERAL, "a", user, "*", Operation.READ, Permission.ALLOW)
     with pytest.raises(UsageError) as refused:
         acl._create(admin, [rule], "")
