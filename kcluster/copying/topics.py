@@ -312,7 +312,10 @@ class Topics:
     def _lacking(self, plan: TopicPlan, names: list[str], refused: Container[str]) -> Values:
         """Those of these final settings that protect records and are not in effect. A service may
         also accept a setting and ignore it, so the settings are read again."""
-        wanted = {x: plan.settings[x] for x in names if x in plan.settings}
+        final = dict(plan.settings)
+        if POLICY in plan.settings_reset and POLICY in self._defaults:
+            final[POLICY] = self._defaults[POLICY]
+        wanted = {name: final[name] for name in names if name in final}
         lacking = {x: wanted[x] for x in wanted if x in settings.CLEANUP_DEFAULTS and x in refused}
 
         def shown() -> Operation[None]:
@@ -321,7 +324,7 @@ class Topics:
                 actual = {
                     each.name: each.value or "" for each in (yield from ops.configs(plan.name))
                 }
-                names = settings.unprotected(plan.settings, actual)
+                names = settings.unprotected(final, actual)
                 lacking = {name: wanted[name] for name in names if name in wanted}
                 if all(name in refused for name in lacking):
                     return

@@ -118,6 +118,13 @@ def test_retention_stays_off_where_the_target_does_not_take_compaction(
         assert not ever_deletes(target)
 
 
+def test_that_also_holds_where_compaction_is_the_default_of_both_clusters() -> None:
+    source, target = Cluster({}), Cluster(refuses=policy_only_when_new)
+    source.defaults["cleanup.policy"] = target.defaults["cleanup.policy"] = "compact"
+    assert "cleanup.policy=compact" in copied(source, target)
+    assert not ever_deletes(target)
+
+
 def test_a_topic_that_was_created_with_its_policy_needs_no_change_of_it() -> None:
     own = {"cleanup.policy": "compact"}
     target = Cluster(dict(own), refuses=policy_only_when_new)
