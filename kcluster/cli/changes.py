@@ -77,6 +77,12 @@ def check(command: str, context: Any) -> None:
     for name in names:
         refuse_read_only(name, _what(command, context))
     is_replaced = values.get("bootstrap") is not None and not command_hints.is_saved()
+    for name in ("bootstrap", "client_config", "registry"):
+        source = context.get_parameter_source(name)
+        if source is not None and source.name in ("ENVIRONMENT", "DEFAULT_MAP"):
+            origin = "a variable" if source.name == "ENVIRONMENT" else "a config file"
+            value = command_hints.without_password(str(values.get(name) or ""))
+            output.note(f"using --{name.replace('_', '-')} {value}".rstrip() + f" of {origin}")
     if is_replaced or (command.startswith("schema") and values.get("registry")):
         return
     for name in names if command in CLUSTERS or "bootstrap" in values else ():

@@ -253,7 +253,7 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
     if not new.is_read_only:
         saved.refuse_read_only(name, "--save", f"kcluster forget -c {name}")
         if to.is_read_only:
-            saved.refuse_read_only(cluster, "--save", f"--save-read-only {name}")
+            saved.refuse_read_only(cluster, "--save", "the option --save-read-only in its place")
     to.reach().close()
     values = _values(cluster) | _registry_values(cluster, url)
     if "registry" in values:

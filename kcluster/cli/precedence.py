@@ -21,7 +21,6 @@ from typing import Any, Final, NamedTuple
 
 from kcluster import command_hints
 from kcluster.cli import defaults, login, output
-from kcluster.cli.options import DEFAULT_CLUSTER
 from kcluster.errors import EXIT_USAGE, UsageError
 
 
@@ -166,7 +165,7 @@ def _of_choice(given: Options, choice: Choice) -> set[str]:
         is_local = meant is not None and ":" not in meant and not is_saved(meant)
         if meant is not None and not (is_local and ":" in chosen.value):
             return not set(meant.split(",")).isdisjoint(chosen.value.split(","))
-        if ":" in chosen.value or chosen.value == DEFAULT_CLUSTER:
+        if ":" in chosen.value:
             return True
         return "registry" not in name and not is_saved(chosen.value)
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
+from kcluster import command_hints
 from kcluster.cli import output, records, waiting
 from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted
@@ -178,7 +179,7 @@ class Reading:
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
                 waiting.say(f"topic {topic} does not exist", f"{similar}; waiting for it")
                 continue
-            hint = f"topic create {topic}"
+            hint = "topic ls" if command_hints.is_saved() else f"topic create {topic}"
             if near:
                 hint = f"consume {near[0]} --from start -e"
             raise UsageError(

@@ -19,7 +19,7 @@ class FieldMasker:
     """Masks one record, and notes what the rules have found in it."""
 
     def __init__(self, pseudonyms: Pseudonyms, *, lists_fields: bool = False) -> None:
-        """With `lists_fields` it visits all fields, to fill `clear`."""
+        """With `lists_fields` it visits all fields, to fill `clear` and `replaced`."""
         self._pseudonyms, self._lists_fields = pseudonyms, lists_fields
         self.found: set[MaskRule] = set()
         """The rules that have found their field, as it is written or in an equivalent shape."""
@@ -31,6 +31,9 @@ class FieldMasker:
         """The other fields that a rule has masked, without the fields inside them."""
         self.clear: list[FieldPath] = []
         """The fields that have no rule, and are in no object with a rule."""
+        self.clear_texts: list[tuple[FieldPath, str]] = []
+        self.replaced: dict[str, MaskRule] = {}
+        """The texts of the fields in `clear`, and the texts that rules have replaced."""
         self.schema_ids: dict[str, int | str] = {}
         """The ids of the schemas with which the key and the value were decoded."""
 
@@ -45,6 +48,11 @@ class FieldMasker:
         elif not search.rule.keeps:
             self.masked[place] = search.rule
         return search
+
+    def note_clear(self, place: FieldPath, value: object) -> None:
+        self.clear.append(place)
+        if isinstance(value, str):
+            self.clear_texts.append((place, value))
 
     def value(
         self, value: Any, searches: list[Search], place: FieldPath, outer: MaskRule | None = None
@@ -76,6 +84,8 @@ class FieldMasker:
 
     def leaf(self, value: Any, rule: MaskRule) -> Any:
         """Return what replaces a single value. Raises Unmaskable."""
+        if self._lists_fields and isinstance(value, str):
+            self.replaced[value] = rule
         try:
             if not rule.kind.startswith(CONSTANT):
                 return self._pseudonyms.of(value, rule.kind)
@@ -88,7 +98,9 @@ class FieldMasker:
         except (ValueError, KeyError):
             pass
         kind = "text" if isinstance(value, str) else "number"
-        raise Unmaskable(f"{rule} does not fit the {'boolean' if type(value) is bool else kind}")
+        why = f"{rule} does not fit the {'boolean' if type(value) is bool else kind}"
+        hint = '"digits" for a date that does not begin like 1985-03-02' * (rule.kind == "date")
+        raise Unmaskable(why, hint)
 
     def _object(
         self,
@@ -132,5 +144,5 @@ class FieldMasker:
                 )
         # A rule that keeps the whole key or value has not decided about its single fields.
         if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
-            self.clear.append(place)
+            self.note_clear(place, value)
         return value

@@ -50,8 +50,6 @@ class RecordMasker(FieldMasker):
             own = [] if name in (KEY_HEADER, VALUE_HEADER) else into_field(searches, name, named)
             # The header `user` has nothing to do with a rule for the header `user.id`.
             own = [each for each in own if each.way is Way.AS_WRITTEN or not each.rest]
-            if not own:
-                self.clear.append(("header", name))
             headers.append((name, masked(content, own, "header", name)))
         key = masked(record.key, searches_in("key", rules), "key")
         value = masked(record.value, searches_in("value", rules), "value")
@@ -65,6 +63,8 @@ class RecordMasker(FieldMasker):
         headers: Sequence[Header],
     ) -> bytes | None:
         own = self.arrive(searches, place)
+        if self._lists_fields and not searches:
+            self.note_clear(place, content and content.decode(errors="replace"))
         if not searches or not content:
             return content
         whole = own.rule if own else None

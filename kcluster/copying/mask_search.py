@@ -24,11 +24,22 @@ from kcluster.copying.mask_rules import FieldPath, MaskRule, plain
 from kcluster.schemas import json_text
 from kcluster.schemas.avro_values import Branch
 
-ENVELOPES: Final = {"payload": "schema", "data": "specversion", "before": "op", "after": "op"}
-"""Each field that holds a payload has another field beside it by which its envelope is known: that
-of Kafka Connect's JsonConverter, of CloudEvents, and of Debezium's change events."""
+ENVELOPES: Final = {
+    "payload": "schema",  # Kafka Connect's JsonConverter
+    "data": "specversion",  # CloudEvents
+    **dict.fromkeys(("before", "after", "patch", "updateDescription"), "op"),  # Debezium
+    "old": "data",  # Maxwell and Canal
+    "previous_attributes": "object",  # Stripe
+}
+"""The fields that hold a payload, each with a field beside it by which its envelope is known."""
 
-_ROWS: Final = ("before", "after")
+_STATES: Final = (
+    ("before", "after", "patch", "updateDescription"),
+    ("data", "old"),
+    ("object", "previous_attributes"),
+)
+"""In a change event, the fields of each row hold states of the same object."""
+
 _SEPARATOR: Final = re.compile(r"(?:[./]|\[\d+\])+(?:\d+(?:[./]|$))*")
 """A flat name has these between its names, as in `items[0].note` and `items.0.note`."""
 
@@ -115,7 +126,7 @@ def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> list[Search]
         steps.append(Search(rule, wanted[len(given) :], way, is_named=False))
     if name in ENVELOPES and ENVELOPES[name] in fields:
         steps.append(Search(rule, rest, way, is_named=False))
-        if name in _ROWS and rest[0] in _ROWS:  # Both have the same columns.
+        if any(name in row and rest[0] in map(plain, row) for row in _STATES):
             steps.append(Search(rule, rest[1:], way, is_named=False))
     # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
     label = fields.get("name", fields.get("key")) if name == "value" else None

@@ -6,7 +6,10 @@ import itertools
 from collections.abc import Iterator
 from typing import Any, Final
 
-from kcluster.copying.mask_rules import FieldPath
+from kcluster.copying.mask_fields import FieldMasker
+from kcluster.copying.mask_mistakes import nearest_field
+from kcluster.copying.mask_rules import FieldPath, MaskRule, path_text
+from kcluster.model import printable
 from kcluster.registry.client import RegistryClient, subject_path
 from kcluster.schemas.schema import Schema, SchemaField
 
@@ -49,6 +52,47 @@ class Version:
             if not names:  # A field of the same type may have gone just when this one came.
                 names = {x.name for x in theirs if x.type in types} - {x.name for x in ours}
             yield from ((*place, name) for name in sorted(names))
+
+
+Tried = tuple[Version, FieldMasker]
+"""A version, and what the rules have found in its example."""
+
+
+def renamed(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
+    """Find the fields that are masked in one version, and pass in clear under another name in
+    another version. Yields the rule, a sentence, and the path that lacks a rule."""
+    told = set()
+    for rule, one, path, other, new in (*_by_identity(versions), *_by_name(versions)):
+        if not any(new[:end] in told for end in range(len(new) + 1)):
+            told.add(new)
+            text = f"{path_text(path)} of {one.name} may be {path_text(new)} in {other.name}"
+            yield rule, printable(f"{text}, which has no rule"), new
+
+
+_Renaming = tuple[MaskRule, Version, FieldPath, Version, FieldPath]
+
+
+def _by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
+    """Follow each masked field into the versions before and after its own."""
+    pairs = (*itertools.pairwise(versions), *itertools.pairwise(reversed(versions)))
+    for (one, ours), (other, theirs) in pairs:
+        for path, rule in ours.masked.items():
+            for new in one.paths_in(other, path):
+                if new != path and any(each[: len(new)] == new for each in theirs.clear):
+                    yield rule, one, path, other, new
+
+
+def _by_name(versions: list[Tried]) -> Iterator[_Renaming]:
+    """Look for a similar name in the versions that lack the field of a rule. A field is often
+    renamed in two steps, so that a version between has both names."""
+    paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
+    for rule, (one, path) in paths.items():
+        beside = set.intersection(*(set(each.clear) for _, each in versions if rule in each.found))
+        for other, theirs in versions:
+            if rule not in theirs.found and rule not in theirs.elsewhere:
+                others = [each for each in theirs.clear if each not in beside]
+                if new := nearest_field(rule, others, has_parent=False):
+                    yield rule, one, path, other, new
 
 
 def subjects_of(registry: RegistryClient, own: str, id: int | str | None) -> list[str]:

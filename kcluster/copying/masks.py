@@ -8,6 +8,7 @@ against each further record, and each further schema against its neighbouring ve
 from __future__ import annotations
 
 import itertools
+import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -18,11 +19,11 @@ from kcluster.copying import mask_versions
 from kcluster.copying.mask_fields import FieldMasker
 from kcluster.copying.mask_mistakes import nearest_field, nearest_topic
 from kcluster.copying.mask_records import RecordMasker, searches_in
-from kcluster.copying.mask_rules import FieldPath, MaskRule, path_text, read_rules
+from kcluster.copying.mask_rules import FieldPath, MaskRule, path_text, plain, read_rules
 from kcluster.copying.mask_versions import Version
 from kcluster.copying.pseudonyms import Pseudonyms, read_secret
 from kcluster.errors import UsageError
-from kcluster.model import printable
+from kcluster.model import first_names, printable
 from kcluster.registry.client import Refused, RegistryClient
 from kcluster.registry.values import Values
 from kcluster.schemas.schema import InvalidSchema
@@ -31,6 +32,10 @@ from kcluster.wire.records import Record
 PATHS_MAX: Final = 5_000
 PATH_LENGTH_MAX: Final = 500
 """A set of paths takes this many, of at most this many characters. A map can have any keys."""
+NAMED_MAX: Final = 12
+"""A sentence names at most so many fields."""
+TWIN_LENGTH_MIN: Final = 6
+"""Shorter texts are often equal by chance."""
 
 
 class Doubt(NamedTuple):
@@ -61,13 +66,11 @@ class _Use:
     has_parent: bool = False
     elsewhere: FieldPath | None = None
     """A field that the rule has masked in another place than it names."""
-    beside: _Paths = field(default_factory=_Paths)
     instead: _Paths = field(default_factory=_Paths)
-    """The fields without a rule, in the records that have the rule's field and in the others."""
+    """The fields without a rule in the records in which this rule has found nothing."""
 
     def nearest(self, rule: MaskRule, paths: Collection[FieldPath]) -> FieldPath | None:
-        others = [each for each in paths if each not in self.beside]
-        return None if rule.keeps else nearest_field(rule, others, has_parent=self.has_parent)
+        return None if rule.keeps else nearest_field(rule, paths, has_parent=self.has_parent)
 
 
 @dataclass(slots=True)
@@ -80,6 +83,8 @@ class _Topic:
     """The schemas of keys and of values that were compared with their neighbouring versions."""
     doubts: dict[Doubt, None] = field(default_factory=dict)
     """The doubts about its schemas, and about records that cannot be masked."""
+    twins: _Paths = field(default_factory=_Paths)
+    """The fields without a rule that have the name or the value of a masked one."""
 
     @property
     def has_masks(self) -> bool:
@@ -132,6 +137,16 @@ class Masks:
                 text = f"{error.what}, so a copy stops there: {error.why}"
                 topic.doubts[Doubt(name, text, error.hint)] = None
         self._note(topic, masker, is_sample=True)
+        for value, rule in masker.replaced.items():
+            if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
+                text = f"{rule} keeps the letters of email addresses in the sample"
+                topic.doubts[Doubt(name, text, '"email" or "text" in its place')] = None
+
+    def twins(self, name: str) -> str:
+        """A sentence about the fields of a topic that may repeat masked data; empty if it has none.
+        It is no doubt, because most records have an `id` or a `name` in several places."""
+        paths = first_names(map(path_text, self._topic(name).twins), NAMED_MAX)
+        return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
 
     def doubts(self, names: Collection[str]) -> list[Doubt]:
         """Judge the rules of these topics by their schemas, and by what `try_record` has got."""
@@ -227,8 +242,10 @@ class Masks:
             use.is_found |= rule in masker.found
             use.has_parent |= rule in masker.parents_found
             use.elsewhere = use.elsewhere or masker.elsewhere.get(rule)
-            if is_sample and rule not in masker.elsewhere:
-                (use.beside if rule in masker.found else use.instead).add(masker.clear)
+            if is_sample and rule not in masker.found and rule not in masker.elsewhere:
+                use.instead.add(masker.clear)
+        if is_sample:
+            topic.twins.add(_twins(masker))
         for part, id in masker.schema_ids.items():
             if (part, id) not in topic.schema_ids:
                 self._try_schemas(topic, part, id)
@@ -252,7 +269,7 @@ class Masks:
             topic.schema_ids.add((part, id))
 
     def _try_versions(self, topic: _Topic, part: str, versions: Iterator[Version]) -> None:
-        earlier: tuple[Version, FieldMasker] | None = None
+        tried = []
         for version in versions:
             topic.schema_ids.add((part, version.id))
             if version.flaw:
@@ -261,37 +278,23 @@ class Masks:
             masker = FieldMasker(self._pseudonyms, lists_fields=True)
             masker.value(version.example((part,)), searches_in(part, list(topic.uses)), (part,))
             self._note(topic, masker, is_sample=True)
-            if earlier:
-                topic.doubts |= dict.fromkeys(_renamed(topic.name, version, masker, *earlier))
-                topic.doubts |= dict.fromkeys(_renamed(topic.name, *earlier, version, masker))
-            earlier = version, masker
+            tried.append((version, masker))
+        for rule, text, new in mask_versions.renamed(tried):
+            topic.doubts[Doubt(topic.name, text, _hint(new, rule), is_mistake=True)] = None
+
+
+def _twins(masker: FieldMasker) -> list[FieldPath]:
+    names = {rule.path[-1] for rule in masker.masked.values()}
+    texts = (
+        x
+        for x, text in masker.clear_texts
+        if text[TWIN_LENGTH_MIN - 1 :] and text in masker.replaced
+    )
+    return [*texts, *(path for path in masker.clear if plain(path[-1]) in names and path[1:])]
 
 
 def _unread(topic: str, what: str, why: str) -> Doubt:
     return Doubt(topic, printable(f"a renamed field would not be noticed in {what}: {why}"))
-
-
-def _renamed(
-    topic: str, one: Version, ours: FieldMasker, other: Version, theirs: FieldMasker
-) -> Iterator[Doubt]:
-    """Find the fields that are masked in one version, and pass in clear under another name in the
-    other version."""
-    gone = sorted(set(theirs.clear) - set(ours.clear))
-    for path, rule in ours.masked.items():
-        names = [
-            new
-            for new in one.paths_in(other, path)
-            if new != path and any(each[: len(new)] == new for each in theirs.clear)
-        ]
-        if not names and rule not in theirs.found and rule not in theirs.elsewhere:
-            near = nearest_field(rule, gone, has_parent=False)
-            names = [near] if near else []
-        for new in names:
-            text = (
-                f"{path_text(path)} of {printable(one.name)} may be {path_text(new)} in"
-                f" {printable(other.name)}, which has no rule"
-            )
-            yield Doubt(topic, text, _hint(new, rule), is_mistake=True)
 
 
 def _typo(rule: MaskRule, near: FieldPath) -> str:

@@ -206,6 +206,7 @@ class Copy:
         if self._masks is not None:
             names = [each.name for each in plans if not each.refusal]
             self._sort_doubts(self._masks.doubts(names), refusals, warnings)
+            warnings += [Problem(name, text) for name in names if (text := self._masks.twins(name))]
         return plans, refusals
 
     def _sort_doubts(

@@ -88,6 +88,13 @@ def test_hints_name_the_cluster_that_click_has_read(
     assert " topic alter -c x orders" in capsys.readouterr().err
 
 
+def test_a_change_names_an_address_that_was_not_typed(
+    run: Run, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run("topic delete orders", f'[topic.delete]\nbootstrap = "{PROD}"') == [PROD]
+    assert f"using --bootstrap {PROD} of a config file" in capsys.readouterr().err
+
+
 def test_an_argument_that_looks_like_help_does_not_hide_the_config_file(run: Run) -> None:
     assert run("produce orders -- -h", 'cluster = "x"') == ["x"]
 
@@ -144,6 +151,7 @@ def test_a_registry_of_a_file_does_not_replace_that_of_a_typed_cluster(
     whole = {"registry": f"http://{PROD}", "registry_user": "alice"}
     for line, project, expected in [
         ("-c x", own, {}),
+        ("-c dev", own, {}),
         ("-c saved", own, {}),
         ("-c x", f'cluster = "x"\n{own}', whole),
         (f"-b {OTHER}", own, whole),

@@ -76,9 +76,22 @@ def test_rules_that_fit_leave_no_doubt_and_no_note(read: Read) -> None:
 
 def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Read) -> None:
     masks = read('[t]\nvalue.email = "email"')
-    assert doubts(masks, {"email": ANN, "email_type": "a"}, {"email_type": "b"}) == []
+    assert doubts(masks, {"email": ANN, "email_type": "a"}, {"id": 1}) == []
     [doubt] = doubts(masks, {"mail": ANN})
     assert "records have value.mail, without a rule" in doubt.text
+
+
+def test_fields_with_the_name_or_the_value_of_a_masked_one_are_named(read: Read) -> None:
+    masks = read('[t]\nvalue.by.email = "email"\nvalue.shop.email = "keep"')
+    value = {"by": {"email": ANN}, "to": {"email": "b"}, "login": ANN, "shop": {"email": ANN}}
+    masks.try_record("t", Record(json.dumps(value).encode(), ANN.encode()))
+    assert masks.twins("t").endswith("no rule: key, value.login, value.to.email")
+    assert masks.doubts(["t"]) == []
+
+
+def test_digits_for_an_email_address_are_a_doubt(read: Read) -> None:
+    [doubt] = doubts(read('[t]\nvalue.id = "digits"'), {"id": "c-1"}, {"id": "ann85@private.org"})
+    assert "keeps the letters of email addresses" in doubt.text
 
 
 def test_a_rule_that_the_plan_could_not_check_stops_at_the_first_similar_field(read: Read) -> None:
@@ -203,6 +216,13 @@ def test_a_renamed_field_is_a_mistake_until_both_names_have_a_rule(
 )
 def test_a_field_that_was_only_added_is_no_doubt(read: Read, versions: tuple[Entry, ...]) -> None:
     assert doubts(read('[t]\nvalue.email = "email"', registry_with(*versions))) == []
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_field_that_is_renamed_in_two_steps_is_a_mistake(read: Read, order: int) -> None:
+    steps = avro(email="string"), avro(email="string", email_to="string"), avro(email_to="string")
+    found = doubts(read('[t]\nvalue.email = "email"', registry_with(*steps[::order])))
+    assert next(each.hint for each in found if each.is_mistake).startswith("value.email_to = ")
 
 
 def test_the_schema_shows_a_mistake_in_a_topic_without_records(read: Read) -> None:

@@ -286,10 +286,21 @@ def test_a_record_that_fits_its_rules_keeps_its_other_fields(read: Read) -> None
     assert headers.headers == [("a", b"x"), ("a.b", None), ("customer.id", b"x")]
 
 
-def test_a_rule_for_the_new_row_of_a_change_event_also_masks_the_old_one(read: Read) -> None:
-    masks = read('[t]\nvalue.after.id = "digits"')
-    event = {"op": "d", "before": {"id": 4711}, "after": None}
-    assert in_json(masks, event) == event | {"before": {"id": 9178}}
+@pytest.mark.parametrize(
+    ("rule", "event"),
+    [
+        ("after.email", {"op": "d", "before": {"email": ANN}, "after": None}),
+        ("after.email", {"op": "u", "patch": json.dumps({"$set": {"email": ANN}})}),
+        ("email", {"op": "u", "after": {"email": ""}, "updateDescription": {"a": {"email": ANN}}}),
+        ("data.email", {"data": {"email": ""}, "old": {"email": ANN}}),
+        ("data.object.email", {"data": {"object": {}, "previous_attributes": {"email": ANN}}}),
+    ],
+)
+def test_a_rule_for_the_new_state_in_a_change_event_also_masks_the_other_states(
+    read: Read, rule: str, event: object
+) -> None:
+    result = json.dumps(in_json(read(f'[t]\nvalue.{rule} = "email"'), event))
+    assert str(of(ANN, "email")) in result and ANN not in result
 
 
 def test_the_label_of_a_released_copy_stays_so_that_it_can_go_on(read: Read) -> None:
