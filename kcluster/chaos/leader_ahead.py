@@ -1,6 +1,7 @@
 """Kills the leader of a partition while it has records that no follower has copied.
 
-    pause the followers --> the leader alone writes --> kill it --> a follower leads
+    drop the leader's pushes, and pause the followers --> the leader alone writes --> kill it
+        --> a follower leads
         --> the old leader starts again, and cuts its log where the new leader's log ended
 
 A producer with acks=1 got a confirmation for the records that are cut, as their leader had written
@@ -17,7 +18,7 @@ import msgspec
 
 from kcluster.cluster.roles import leader_of, partition_named, state_of
 from kcluster.config import Settings
-from kcluster.core.traces import BecameLeader, IsrExpanded, Truncated
+from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
 from kcluster.errors import UsageError
 from kcluster.model import TopicPartition, counted
 from kcluster.observe.composing import read_image
@@ -50,6 +51,8 @@ class KilledAhead(msgspec.Struct):
     """Where its log ended when it began to lead."""
     lost: int = -1
     """How many records the old leader has cut when it was back."""
+    recovered_end_offset: int = -1
+    """Where the log of the old leader ended when it started again."""
 
     @property
     def texts(self) -> list[str]:
@@ -67,7 +70,9 @@ class KilledAhead(msgspec.Struct):
         elif self.lost == 0 and self.leader == self.killed:
             texts[1:] = [f"{killed} leads again, as no follower could take over; nothing is lost"]
         elif self.lost == 0:
-            texts.append(f"{killed} is back, and nothing is lost: nobody wrote to {tp} meanwhile")
+            texts.append(f"{killed} is back, and nothing is lost: it had no record that broker"
+                         f" {self.leader} lacked")  # fmt: skip
+            texts.append(f"records are lost only if a producer writes to {tp} during the pause")
         return texts
 
 
@@ -138,8 +143,12 @@ def _is_step(happened: KilledAhead, event: ClusterEvent, epoch_before: int) -> b
             happened.leader, happened.log_end_offset = event.process, trace.log_end_offset
         case Truncated() if event.process == happened.killed:
             happened.lost = trace.from_offset - trace.to_offset
+        case LogRecovered() if event.process == happened.killed:
+            happened.recovered_end_offset = trace.log_end_offset
+            return False
         case IsrExpanded() if happened.leader >= 0 and happened.killed in trace.isr:
-            happened.lost = 0
+            # Another process reports this, so it may arrive before the truncation.
+            happened.lost = max(0, happened.recovered_end_offset - happened.log_end_offset)
         case _:
             return False
     return True

@@ -28,7 +28,7 @@ from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.process_commands import process_names, words_of
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
-from kcluster.wire.faults import DiskFault
+from kcluster.wire.faults import DiskFault, LinkFault
 from kcluster.world import process_table
 
 DEADLY = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGABRT)
@@ -172,13 +172,21 @@ class Commands:
         if command.loses_power:
             self._check_faulty_disks()
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
+        if not paused:
+            return await self._signal(command)
+        # The kernel accepts messages for a paused process. Without the fault, the process would
+        # read them when it goes on, until it comes to the message that their sender has died.
+        link = LinkFault(command.ids, [each.id for each in paused], is_one_way=True, drop=True)
+        fault = supervisor.faults.begin(link, None)
         try:
+            await supervisor.faults.confirmed()
             for process in paused:
-                supervisor.pause(process, None)
-            if paused:
-                await asyncio.sleep(command.paused_ms / 1000)
+                if process.state == "running":
+                    supervisor.pause(process, None)
+            await asyncio.sleep(command.paused_ms / 1000)
             return await self._signal(command)
         finally:
+            supervisor.faults.end([fault.number], "FaultEnded", "ended with the kill")
             for process in paused:
                 self._wake(process)
 

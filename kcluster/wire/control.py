@@ -147,7 +147,7 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     """Whether the processes also lose data that they have not synced to disk. Only with SIGKILL."""
     paused: list[int] = []
     """Other processes, which are paused for `paused_ms` before the signal is sent. They go on when
-    the killed ones have ended."""
+    the killed ones have ended. A link fault drops what these send to them meanwhile."""
     paused_ms: int = 0
 
 

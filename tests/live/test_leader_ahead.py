@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from kcluster.chaos.leader_ahead import kill_leader_ahead
 from kcluster.client import Producer
 from kcluster.errors import ApiError
+from kcluster.supervisor_client.find import connect
 from tests.live import killing
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import kcluster, ok
@@ -51,6 +54,31 @@ def test_confirmed_records_are_lost_with_acks_1_and_no_broker_stays_paused(
     left = {record.value() for record in killing.read_all(cluster.bootstrap, topic)}
     lost = [value for value in confirmed if value.encode() not in left]
     assert 0 < len(lost) <= happened["lost"]
+
+
+def test_a_single_record_does_not_wait_in_the_sockets_of_the_paused_followers(
+    cluster: LiveCluster, topic: str
+) -> None:
+    """A follower that goes on reads its sockets in turn. It would find the first push before it
+    learns that the leader has died."""
+    with (
+        Producer(cluster.bootstrap, acks=1, is_idempotent=False) as producer,
+        connect(cluster.name) as control,
+        ThreadPoolExecutor() as threads,
+    ):
+        with Producer(cluster.bootstrap) as careful:
+            careful.wait(careful.send(topic, "kept"))
+        producer.wait(producer.send(topic, "first"))  # so that it is connected
+        events = control.follow(-1, 200)
+        next(events)
+        killed = threads.submit(kill_leader_ahead, cluster.name, f"{topic}-0", 100)
+        paused = (event for found in events for event in found if event.event == "Paused")
+        next(paused), next(paused)
+        producer.wait(producer.send(topic, "lost"))
+        assert killed.result().lost > 0
+        assert control.describe().faults == []
+    left = {record.value() for record in killing.read_all(cluster.bootstrap, topic)}
+    assert b"kept" in left and b"lost" not in left
 
 
 def test_followers_are_paused_by_the_name_of_their_partition(
