@@ -31,6 +31,9 @@ class Ready(Action, frozen=True):
 class Asked(Action, frozen=True):
     """A command has asked a process to stop."""
 
+    is_repair: bool = False
+    """Whether the end of a fault restarts the broker, because its logs have failed."""
+
 
 class Signalled(Action, frozen=True):
     """`kill-broker` has sent a signal to a process."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import Final
 
 import msgspec
 
@@ -11,6 +12,10 @@ from kcluster.model import COORDINATOR
 from kcluster.observe.event_traces import Action, Died, FaultEnded, FaultHealed, FaultSet, Started
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import DiskFault, LinkFault, parse_disks, parse_link
+
+STRIKES: Final = frozenset({"Signalled", "Asked", "Paused", "FaultSet", "ClockAdvanced"})
+"""The events with which a command breaks something. `Died` is not one of them: it follows a
+signal, or is the effect of another fault."""
 
 
 class Span(msgspec.Struct):
@@ -93,3 +98,15 @@ def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
     except UsageError:
         pass
     return None
+
+
+def count_struck(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:
+    """How many faults commands have caused in this time, which is inclusive and by the wall clock.
+    Each process counts that was killed, stopped or paused, as does each `kcluster fault` and each
+    move of the clock."""
+    return sum(
+        event.event in STRIKES
+        and first_ms <= event.at_ms <= last_ms
+        and not event.fields.get("is_repair")
+        for event in events
+    )

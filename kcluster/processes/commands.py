@@ -250,7 +250,8 @@ class Commands:
         idle = [each for each in processes if not each.has_process and each.state != "starting"]
         await asyncio.gather(*map(self._supervisor.launch, idle))
 
-    async def _stop(self, command: c.Stop) -> c.Done:
+    async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
+        """`fields` are those of the events that it records."""
         supervisor = self._supervisor
         moments = []
         alive = [id for id in command.ids if supervisor.processes[id].has_process]
@@ -264,7 +265,7 @@ class Commands:
             self._wake(process)
             moments.append(_moment("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
-            supervisor.record_event("chaos", "Asked", "stop requested", process)
+            supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
             supervisor.stop(process, controlled=True)
         if not await supervisor.wait_ended(alive, now_ms() + command.timeout_ms):
             for id in alive:
@@ -324,7 +325,7 @@ class Commands:
         await self._launch(failed)
         stopped = [each.id for each in hit if each.has_stopped_logs and each.state == "running"]
         if stopped:
-            await self._stop(c.Stop(stopped, command.timeout_ms))
+            await self._stop(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
         stopped += [process.id for process in failed]
         if stopped:
             await self._start(c.Start(stopped, command.timeout_ms))
