@@ -1,8 +1,10 @@
 """The verdict as JUnit XML, which CI systems show: one test case for each promise.
 
 An anomaly that may happen with these settings fails its case only if it decides the exit code. So
-the document has a failure if and only if the exit code is 11, and an error if it is 10. The
-program of `kcluster chaos run` has a further case, which fails unless it ended with 0.
+a promise has a failure if and only if the exit code is 11, and there is an error if not everything
+could be checked. The first case says how many faults struck: it fails with fewer than
+`--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run` has
+a further case, which fails unless it ended with 0.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from typing import Final
 from kcluster.chaos.findings import OF_SHARE_GROUPS
 from kcluster.chaos.markup import text
 from kcluster.chaos.report import Report
-from kcluster.chaos.wording import conclusion, details, heading
+from kcluster.chaos.wording import conclusion, details, faults_struck, heading, warning
 
 CASES: Final = {
     "no acknowledged record is lost": ("lost-write", "unseen", "partial-commit"),
@@ -34,6 +36,8 @@ SHARE: Final = "each record is accepted once, or archived at the delivery limit"
 GROUPS: Final = "consumer groups keep their promises"
 """The case for all other anomalies."""
 
+FAULTS: Final = "faults strike during the run"
+
 COMPLETE: Final = "everything could be checked"
 
 PROGRAM: Final = "the program ends with exit code 0"
@@ -43,12 +47,13 @@ def document(report: Report) -> str:
     cases = [*_cases(report)]
     failures = sum("<failure" in case for case in cases)
     errors = sum("<error" in case for case in cases)
+    skipped = sum("<skipped" in case for case in cases)
     seconds = f"{report.load.seconds:.3f}"
     counts = f'tests="{len(cases)}" failures="{failures}" errors="{errors}" time="{seconds}"'
     lines = [
         '<?xml version="1.0" encoding="UTF-8"?>',
         f'<testsuites name="kcluster" {counts}>',
-        f'<testsuite name="{text(report.load.topic)}" {counts}>',
+        f'<testsuite name="{text(report.load.topic)}" {counts} skipped="{skipped}">',
         *cases,
         "</testsuite>",
         "</testsuites>",
@@ -57,6 +62,9 @@ def document(report: Report) -> str:
 
 
 def _cases(report: Report) -> Iterator[str]:
+    if struck := faults_struck(report):
+        outcome = "skipped" if warning(report) else "system-out"
+        yield _case(report, FAULTS, "failure" if report.lacks_faults else outcome, [struck])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
@@ -77,9 +85,10 @@ def _cases(report: Report) -> Iterator[str]:
 
 
 def _case(report: Report, title: str, outcome: str, lines: list[str]) -> str:
-    """`lines` says what went wrong; empty if nothing did."""
+    """`outcome` names the element for `lines`. Without lines, the case has passed."""
     begin = f'<testcase classname="kcluster.{text(report.load.topic)}" name="{text(title)}"'
     if not lines:
         return f"{begin}/>"
     content = "\n".join(text(line) for line in lines)
-    return f'{begin}><{outcome} message="{text(lines[0])}">{content}</{outcome}></testcase>'
+    message = "" if outcome == "system-out" else f' message="{text(lines[0])}"'
+    return f"{begin}><{outcome}{message}>{content}</{outcome}></testcase>"

@@ -41,6 +41,7 @@ from kcluster.chaos.report import (
     Report,
     ShareCounts,
     make_report,
+    with_faults,
 )
 from kcluster.chaos.seen import Seen
 from kcluster.chaos.topic import Topic
@@ -54,7 +55,9 @@ from kcluster.client_core.producer import ProducerSettings
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError, UsageError
 from kcluster.model import SHARE_STATE_TOPIC, TopicPartition, counted
+from kcluster.observe.fault_history import count_struck
 from kcluster.processes.journal import read_events
+from kcluster.processes.waiting import wall_ms
 from kcluster.processes.workdir import locate
 from kcluster.wire.events import ClusterEvent
 
@@ -93,6 +96,8 @@ class LoadPlan:
     """Time limit of each wait at the end: for acknowledgements, for full ISRs, for the readers."""
     has_share_group: bool = False
     """The readers are the members of a new share group; `group` is not used."""
+    min_faults: int = 0
+    """With fewer faults, the verdict is not ok."""
 
 
 @dataclass(slots=True)
@@ -122,6 +127,7 @@ class Load:
         self._groups = GroupHistory()
         self._started = 0.0
         self._seconds = 0.0
+        self._stopped_ms = 0
         self._is_drained = False
         self._is_read_again = False
         self._has_crashed = False
@@ -246,6 +252,7 @@ class Load:
         """End the writing."""
         if not self._stops_writing.is_set():
             self._seconds = time.monotonic() - self._started
+            self._stopped_ms = wall_ms()
             self._stops_writing.set()
 
     def finish(self) -> None:
@@ -382,9 +389,10 @@ class Load:
 
     # --- the result
 
-    def judge(self) -> Report:
+    def judge(self, over_ms: int | None = None, *, has_program: bool = False) -> Report:
         """Read every replica, and compare it with the sent records. The report lists replicas that
-        could not be read."""
+        could not be read. It counts the faults until the wall clock time `over_ms`, by default
+        until the end of the writing."""
         plan = self.plan
         judge = Judge(self.workload, self.streams, plan.acks)
         scanned: list[ReplicaReport] = []
@@ -485,6 +493,10 @@ class Load:
                 findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)
             ),
         )
+        if self._reach.is_local:
+            last_ms = self._stopped_ms if over_ms is None else over_ms
+            struck = count_struck(events, begun_ms, last_ms)
+            report = with_faults(report, struck, plan.min_faults, has_program=has_program)
         if self._publication is not None:
             self._publication.conclude(report)
         return report

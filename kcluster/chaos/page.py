@@ -15,7 +15,14 @@ from kcluster.chaos.findings import Finding
 from kcluster.chaos.marks import REACTIONS
 from kcluster.chaos.markup import text
 from kcluster.chaos.report import Course, Report
-from kcluster.chaos.wording import conclusion, heading, in_order, share_outcomes
+from kcluster.chaos.wording import (
+    conclusion,
+    faults_struck,
+    heading,
+    in_order,
+    share_outcomes,
+    warning,
+)
 from kcluster.model import counted
 from kcluster.observe.process_history import duration
 
@@ -35,6 +42,7 @@ TITLES: Final = {
     "violated": "A guarantee was broken",
     "lost": "Acknowledged records were lost",
     "incomplete": "Not everything could be checked",
+    "untested": "Too few faults struck",
 }
 
 STYLE: Final = """
@@ -49,7 +57,8 @@ font:15px/1.5 system-ui,sans-serif}
 h1{margin:0;font-size:24px}h2{margin:28px 0 8px;font-size:17px}h3{margin:14px 0 6px;font-size:15px}
 p{margin:4px 0}.soft,.note{color:var(--soft)}
 header{border-left:6px solid var(--mark);padding:4px 0 4px 16px}
-.ok{--mark:var(--good)}.violated,.lost{--mark:var(--bad)}.incomplete{--mark:var(--warn)}
+.ok{--mark:var(--good)}.violated,.lost{--mark:var(--bad)}
+.incomplete,.untested{--mark:var(--warn)}.warning{color:var(--warn);font-weight:600}
 dl{display:grid;grid-template-columns:repeat(auto-fit,minmax(125px,1fr));gap:10px;margin:18px 0}
 dl div,figure,table{background:var(--paper);border:1px solid var(--line);border-radius:6px}
 dl div{padding:8px 12px}dt{color:var(--soft);font-size:13px}dd{margin:0;font-size:19px}
@@ -79,6 +88,8 @@ svg .anomaly{stroke:var(--bad);stroke-width:3}
 
 def document(report: Report) -> str:
     title = TITLES.get(report.verdict, report.verdict)
+    if report.verdict == "ok" and warning(report):
+        title = "No fault struck"
     return "\n".join(
         [
             "<!doctype html>",
@@ -99,7 +110,13 @@ def document(report: Report) -> str:
 
 def _summary(report: Report, title: str) -> Iterator[str]:
     load, sentence = report.load, conclusion(report)
-    yield f'<header class="{text(report.verdict)}"><h1>{text(title)}</h1>'
+    is_untested = report.verdict == "ok" and warning(report)
+    yield f'<header class="{"untested" if is_untested else text(report.verdict)}">'
+    if warning(report):
+        yield f'<p class="warning">Warning: {text(warning(report))}.</p>'
+    elif struck := faults_struck(report):
+        yield f"<p>{text(struck)}.</p>"
+    yield f"<h1>{text(title)}</h1>"
     yield f"<p>{text(sentence[0].upper() + sentence[1:])}.</p>"
     begun = ""
     if report.course is not None:
@@ -174,7 +191,7 @@ def _time_line(report: Report, course: Course) -> Iterator[str]:
     yield f"<figure>{chart.drawing(report, course)}</figure>"
     if course.faults:
         count = sum(fault.times for fault in course.faults)
-        yield f"<details><summary>{counted(count, 'fault')}</summary>"
+        yield f"<details><summary>{counted(count, 'time')} when something was broken</summary>"
         yield from _table(
             ("from", "to", "what", "", "times"),
             [

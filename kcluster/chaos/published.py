@@ -65,6 +65,7 @@ class Verdict(msgspec.Struct, frozen=True):
     reordered: int
     longest_gap_ms: float | None
     findings: list[Finding] = []
+    faults_struck: int | None = None
 
 
 class PublishedLoad(msgspec.Struct, frozen=True):

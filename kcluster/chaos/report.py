@@ -138,7 +138,8 @@ class Report(msgspec.Struct, frozen=True):
     schema: int
     verdict: str
     """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
-    which can happen with acks=1; incomplete: not everything could be checked."""
+    which can happen with acks=1; incomplete: not everything could be checked; untested: nothing
+    was wrong, but fewer than `min_faults` faults struck."""
     load: LoadSettings
     records_per_s: float
     """Acknowledged records per second; with acks=0, sent records."""
@@ -191,10 +192,33 @@ class Report(msgspec.Struct, frozen=True):
     """That of the program of `kcluster chaos run`; null without one, or if it had to be stopped."""
     share: ShareCounts | None = None
     """Null unless the readers were members of a share group."""
+    faults_struck: int | None = None
+    """How many faults struck while the program ran, or else the load. Null if the journal of the
+    cluster cannot be read, as with `--bootstrap`."""
+    min_faults: int = 0
+    has_program: bool = False
+
+    @property
+    def lacks_faults(self) -> bool:
+        return (self.faults_struck or 0) < self.min_faults
 
     @property
     def exit_code(self) -> int:
-        return {"ok": 0, "incomplete": EXIT_UNHEALTHY}.get(self.verdict, EXIT_CHECK_FAILED)
+        if self.verdict in ("incomplete", "untested"):
+            return EXIT_UNHEALTHY
+        return 0 if self.verdict == "ok" else EXIT_CHECK_FAILED
+
+
+def with_faults(report: Report, struck: int, min_faults: int, *, has_program: bool) -> Report:
+    """The report with the number of faults that struck. With too few, it is not ok."""
+    is_untested = report.verdict == "ok" and struck < min_faults
+    return msgspec.structs.replace(
+        report,
+        verdict="untested" if is_untested else report.verdict,
+        faults_struck=struck,
+        min_faults=min_faults,
+        has_program=has_program,
+    )
 
 
 def make_report(

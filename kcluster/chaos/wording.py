@@ -15,8 +15,27 @@ SHOWN_MAX: Final = 10
 """How many findings of one anomaly are printed."""
 
 
+def faults_struck(report: Report) -> str:
+    """The sentence with which each form of the verdict begins; "" if faults were not counted."""
+    count = report.faults_struck
+    if count is None:
+        return ""
+    text = f"{counted(count, 'fault') if count else 'no fault'} struck while the"
+    text += " program ran" if report.has_program else " load ran"
+    if report.lacks_faults:
+        return f"{text}, but --min-faults is {report.min_faults:,}"
+    return text if count else f"{text}, so this run says nothing about failures"
+
+
+def warning(report: Report) -> str:
+    """The same sentence if no fault struck, or too few; otherwise ""."""
+    return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
+
+
 def conclusion(report: Report) -> str:
     match report.verdict:
+        case "untested":
+            return "no acknowledged record is missing, but too few faults struck"
         case "ok" if report.load.acks == 0:
             return "no record was acknowledged, so none can be missing"
         case "ok" if report.anomalies:

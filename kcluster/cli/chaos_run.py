@@ -8,7 +8,9 @@ import math
 import os
 import random
 import subprocess
+import threading
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 import typer
@@ -39,6 +41,9 @@ DAMAGES_NAMED: Final = 10
 END_S: Final = 10.0
 """How long a program has to end, before it is killed."""
 
+WATCH_S: Final = 0.005
+"""How often a thread checks whether the run is over."""
+
 
 def run(
     context: typer.Context,
@@ -57,6 +62,9 @@ def run(
         "How long it lasts. By default, until the program ends, or as the scenario says.",
     ),
     seed: int | None = option("--seed SEED", "Make the same choices as a run with this seed."),
+    min_faults: int = option(
+        "--min-faults N", "End with exit code 10 if fewer faults strike during the run.", 0, min=0
+    ),
     acks: AcksOption = Acks.ALL,
     output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> int:
@@ -64,16 +72,17 @@ def run(
 
     Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
     So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
-    ends when the program does.
+    ends when the program does. The verdict says first how many faults struck until then.
 
     The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
-    could be checked. The verdict always names the exit code of the program.
+    could be checked, or fewer than --min-faults struck. The verdict always names the exit code of
+    the program.
 
     \b
     kcluster chaos run kill-leader
     kcluster chaos run split --duration 1m --seed 7
-    kcluster chaos run flaky-answers -- ./my-service --once
+    kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
     from kcluster.chaos.load import Load
     from kcluster.chaos.reach import Reach
@@ -100,12 +109,15 @@ def run(
         else:
             directory, _ = recorded_cluster(cluster)
             used = ClusterOfRun(Run(str(directory), []))
-        running = stack.enter_context(started_program(program, used)) if program else None
         command = command_of(context, seed=seed)
-        load = Load(_plan(chosen, acks), Reach(used.name), command)
+        load = Load(_plan(chosen, acks, min_faults), Reach(used.name), command)
         load.prepare()
-        note = functools.partial(_note, load)
-        steps = stack.enter_context(contextlib.closing(Steps(chosen, used.name, TOPIC, seed, note)))
+        end = End()
+        note = functools.partial(_note, load, end)
+        steps = Steps(chosen, used.name, TOPIC, seed, note, lambda: load.meter.acknowledged > 0)
+        stack.callback(steps.close)
+        # The program starts as late as it can, which is before the threads of the load.
+        running = stack.enter_context(started_program(program, used)) if program else None
         interrupted = stack.enter_context(interrupts())
         load.start()
         output.note(f"scenario {scenario}, seed {seed}" + (chosen.about and f": {chosen.about}"))
@@ -120,11 +132,12 @@ def run(
                 or (running is not None and running.poll() is not None)
             )
 
-        steps.run(is_over)
+        end.watch(is_over)
+        steps.run(lambda: end.at_ms is not None)
         code = None if running is None else _end(running)
         steps.repair()
         load.finish()
-        report = load.judge()
+        report = load.judge(end.at_ms, has_program=bool(program))
         if program:
             report = with_program(report, code, *_check_program_topics(used))
         report = conclude(report, used.name, None, command)
@@ -132,7 +145,30 @@ def run(
     return EXIT_CHECK_FAILED if report.exit_code == EXIT_CHECK_FAILED else code or report.exit_code
 
 
-def _plan(scenario: Scenario, acks: Acks) -> LoadPlan:
+class End:
+    """The end of a run. A thread notes its time, because a command of a step may be under way then,
+    whose fault comes too late to count."""
+
+    def __init__(self) -> None:
+        self.at_ms: int | None = None
+        """By the wall clock; None while the run goes on."""
+
+    def watch(self, is_over: Callable[[], bool]) -> None:
+        """`at_ms` becomes the last time at which the run was seen to go on, so that a thread that
+        is late never lets a fault count."""
+        from kcluster.processes.waiting import wall_ms
+
+        def wait() -> None:
+            seen_ms, now_ms = 0, wall_ms()
+            while not is_over():
+                time.sleep(WATCH_S)
+                seen_ms, now_ms = now_ms, wall_ms()
+            self.at_ms = seen_ms
+
+        threading.Thread(target=wait, name="end of the run", daemon=True).start()
+
+
+def _plan(scenario: Scenario, acks: Acks, min_faults: int) -> LoadPlan:
     from kcluster.chaos.load import LoadPlan
 
     load = scenario.load
@@ -146,6 +182,7 @@ def _plan(scenario: Scenario, acks: Acks) -> LoadPlan:
         group=load.group,
         has_transactions=load.transactions and acks is Acks.ALL,  # they need it
         has_share_group=load.share,
+        min_faults=min_faults,
     )
 
 
@@ -189,10 +226,12 @@ def _check_program_topics(cluster: Cluster) -> tuple[list[str], list[str]]:
     ]
 
 
-def _note(load: Load, at_ms: int, command: str, problem: str) -> None:
+def _note(load: Load, end: End, at_ms: int, command: str, problem: str) -> None:
     """Print a step with the time of day, as in causes, and the time on the page's time line."""
     from kcluster.chaos.load import time_of_day
 
+    if not problem and end.at_ms is not None and at_ms > end.at_ms:
+        problem = "after the end of the run, so it does not count"
     when = f"{time_of_day(at_ms)} {(at_ms - load.meter.begun_ms) / 1000:7,.3f} s"
     output.note(f"{when}  {command}" + (f"   ({problem})" if problem else ""))
 

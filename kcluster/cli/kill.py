@@ -32,7 +32,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.cli.verdict import command_of, conclude
+from kcluster.cli.verdict import as_json, command_of, conclude
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, counted, output_id
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -326,7 +326,7 @@ class _Run(msgspec.Struct, kw_only=True):
             ],
             "summary": spreads(self.kills),
             "is_interrupted": self.is_interrupted,
-            "check": report,
+            "check": None if report is None else as_json(report),
         }
 
     def _steps(self, timeline: Timeline) -> list[Step]:

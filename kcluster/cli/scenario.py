@@ -3,6 +3,7 @@
     about = "The leader of a partition is killed again and again."
 
     [[steps]]
+    when = "the load is writing"
     every = "5s"
     run = "kill-broker {leader} --restart-after 2s"
 
@@ -43,6 +44,10 @@ ROLES: Final = {
 """What may stand in braces. `{leader orders-0}` and `{follower orders-0}` name another partition.
 """
 
+LOAD_IS_WRITING: Final = "the load is writing"
+"""The state from the first acknowledged record of the checked load on. A fault that strikes earlier
+could not lose anything."""
+
 STEPS_MAX: Final = 1_000
 FILE_BYTES_MAX: Final = 1 << 20
 
@@ -73,9 +78,14 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     after: str = ""
     """Time since the end of the previous step."""
     every: str = ""
-    """The time from one run to the next. The first one is at `at`, or after this time."""
+    """The time from one run to the next. The first one is at `at` or `when`, or after this
+    time."""
     when: str = ""
-    """Runs once, when this state is reached: see `is_reached`."""
+    """Runs when this state is reached: see `is_reached` and `LOAD_IS_WRITING`."""
+
+    @property
+    def waits_for_load(self) -> bool:
+        return self.when.lower().split() == LOAD_IS_WRITING.split()
 
     @property
     def commands(self) -> list[str]:
@@ -151,11 +161,16 @@ def _check(scenario: Scenario) -> None:
         raise ValueError("a load with share needs readers, and makes a group of its own")
     for number, step in enumerate(scenario.steps, 1):
         times = [name for name in _TIMES if getattr(step, name)]
-        if len(times) != 1 and times != ["at", "every"]:
-            raise ValueError(f"step {number} needs one of {', '.join(_TIMES)}, or at and every")
+        if len(times) != 1 and times not in (["at", "every"], ["every", "when"]):
+            raise ValueError(
+                f"step {number} needs one of {', '.join(_TIMES)}, or every with at or when"
+            )
         for name in times:
             text = getattr(step, name)
-            _condition(text) if name == "when" else chosen_ms(text, Random(0))
+            if name != "when":
+                chosen_ms(text, Random(0))
+            elif not step.waits_for_load:
+                _condition(text)
         for command in step.commands:
             if not shlex.split(command):
                 raise ValueError(f"step {number} has an empty command")
@@ -245,7 +260,7 @@ def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
             return lambda state: _has(_partition(partition, state), wanted)
     raise ValueError(
         f"{text!r} is no state of a cluster; states are like 'orders-0 has no leader', 'orders-0"
-        f" has one in-sync replica', 'broker 2 is down' or '{_ALL_IN_SYNC}'"
+        f" has one in-sync replica', 'broker 2 is down', '{_ALL_IN_SYNC}' or '{LOAD_IS_WRITING}'"
     )
 
 

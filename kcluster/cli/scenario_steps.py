@@ -17,6 +17,7 @@ from kcluster.interpreter import command, environment
 from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import last_events
+from kcluster.processes.waiting import wall_ms
 from kcluster.processes.workdir import locate
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
@@ -25,15 +26,14 @@ from kcluster.wire.events import ClusterEvent
 LOOK_S: Final = 0.1
 """How often states are compared with the conditions of steps."""
 
+FIRST_LOOK_S: Final = 0.01
+"""The same in the first second, until the load is writing, so that the first step begins early."""
+
 END_S: Final = 30.0
 """How long a command may go on when the scenario is over."""
 
 EVENTS_FIRST: Final = 256
 """How many events are read at first to find those of a command."""
-
-
-def _wall_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 class Due(msgspec.Struct):
@@ -52,13 +52,16 @@ class Steps:
         topic: str,
         seed: int,
         note: Callable[[int, str, str], None],
+        is_writing: Callable[[], bool],
     ) -> None:
         """`note` is called for each command: with the wall clock time in ms at which it took
-        effect, its text, and why it failed, or an empty text."""
+        effect, its text, and why it failed, or an empty text. `is_writing` says whether a record of
+        the load was acknowledged."""
         self._cluster = cluster
         self._topic = topic
         self._random = Random(seed)
         self._note = note
+        self._is_writing = is_writing
         self._begun = 0.0
         self._due = [Due(step, self._first_s(step)) for step in scenario.steps]
         self._control = connect(cluster)
@@ -66,16 +69,17 @@ class Steps:
 
     def _first_s(self, step: Step) -> float | None:
         text = step.at or step.every
-        return chosen_ms(text, self._random) / 1000 if text else None
+        return chosen_ms(text, self._random) / 1000 if text and not step.when else None
 
     def run(self, is_over: Callable[[], bool]) -> None:
         """Run the steps until `is_over`. Steps that are due at the same time run in their order."""
         self._begun = time.monotonic()
         while not is_over():
             now_s = time.monotonic() - self._begun
+            look_s = LOOK_S if self._is_writing() or now_s > 1 else FIRST_LOOK_S
             due = next((each for each in self._due if self._is_due(each, now_s)), None)
             if due is None:
-                time.sleep(LOOK_S)
+                time.sleep(look_s)
                 continue
             for text in due.step.commands:
                 if not is_over():
@@ -85,6 +89,8 @@ class Steps:
     def _is_due(self, due: Due, now_s: float) -> bool:
         if due.at_s is not None:
             return now_s >= due.at_s
+        if due.step.waits_for_load:
+            return self._is_writing()
         return bool(due.step.when) and is_reached(due.step.when, self._state(), self._topic)
 
     def _ended(self, due: Due) -> None:
@@ -103,7 +109,7 @@ class Steps:
         return ask_snapshot(self._control, self._servers)
 
     def _run(self, text: str, is_over: Callable[[], bool]) -> None:
-        started_ms = _wall_ms()
+        started_ms = wall_ms()
         try:
             words = fill_in(text, self._state(), self._topic, self._random)
         except UsageError as error:
@@ -127,7 +133,7 @@ class Steps:
         for words in (["heal"], ["start-broker", "--all"]):
             problem = self._carry_out(words, lambda: False)
             if problem:
-                self._note(_wall_ms(), " ".join(words), problem)
+                self._note(wall_ms(), " ".join(words), problem)
 
     def _carry_out(self, words: list[str], is_over: Callable[[], bool]) -> str:
         """Run a command of kcluster. Returns why it failed."""

@@ -76,7 +76,7 @@ def _text(value: object) -> str:
 def show(report: Report, output_format: VerdictFormat) -> None:
     match output_format:
         case VerdictFormat.JSON:
-            output.json(report)
+            output.json(as_json(report))
         case VerdictFormat.JUNIT:
             from kcluster.chaos import junit
 
@@ -89,9 +89,25 @@ def show(report: Report, output_format: VerdictFormat) -> None:
             print_report(report)
 
 
+def as_json(report: Report) -> dict[str, object]:
+    """The fields of the report. The number of faults and the warning about it come first."""
+    import msgspec
+
+    from kcluster.chaos import wording
+
+    return {
+        "schema": report.schema,
+        "faults_struck": report.faults_struck,
+        "warning": wording.warning(report) or None,
+        **msgspec.structs.asdict(report),
+    }
+
+
 def print_report(report: Report) -> None:
     from kcluster.chaos import wording
 
+    if struck := wording.faults_struck(report):
+        output.data(f"warning: {struck}" if wording.warning(report) else struck)
     load = report.load
     output.data(
         f"{report.records_per_s:,.0f} records/s of {load.value_bytes} bytes"

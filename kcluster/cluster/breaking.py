@@ -61,11 +61,16 @@ class BreakingMethods(RunningCluster):
         self._command(c.Heal([fault.number for fault in faults]))
 
     def chaos(
-        self, scenario: str, *, duration: float | None = None, seed: int | None = None
+        self,
+        scenario: str,
+        *,
+        duration: float | None = None,
+        seed: int | None = None,
+        min_faults: int = 0,
     ) -> Chaos:
         """Break the cluster by a scenario of `kcluster chaos ls` or a file, for `duration` seconds.
-        Returns at once."""
-        return Chaos(self.name, scenario, duration, seed)
+        Returns at once. If fewer than `min_faults` faults strike, its end raises UsageError."""
+        return Chaos(self.name, scenario, duration, seed, min_faults)
 
     def _signalled(
         self, broker: int | None, role: Role, command: Callable[[list[int]], c.Command]

@@ -4,6 +4,7 @@ from kcluster.chaos import faults as bounds
 from kcluster.chaos.faults import Fault, effect_ms, faults_during
 from kcluster.core import traces as t
 from kcluster.model import COORDINATOR
+from kcluster.observe.fault_history import count_struck
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
 
 
@@ -22,6 +23,22 @@ def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
         Fault("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200),
         Fault("coordinator", "down: stopped by stop-broker or restart", 3_010, None),
     ]
+
+
+def test_only_faults_count_that_commands_caused_during_the_run() -> None:
+    journal = MadeUpJournal()
+    journal.paused(-1, 3)
+    journal.resumed(100, 3)
+    journal.died(200, 1, "exit code 1")
+    journal._did(300, "chaos", "FaultHealed", "", -1, {"fault": 1})
+    journal._did(310, "chaos", "Asked", "", 2, {"is_repair": True})
+    journal.killed(1_001, 2)
+    assert count_struck(journal.events, NOON_MS, NOON_MS + 1_000) == 0
+    journal.killed(0, 2)
+    journal.asked(400, 1)
+    journal.paused(500, 3)
+    journal._did(1_000, "chaos", "FaultSet", "", -1, {"fault": 2})
+    assert count_struck(journal.events, NOON_MS, NOON_MS + 1_000) == 4
 
 
 def test_a_pause_ends_with_the_process() -> None:

@@ -1,12 +1,18 @@
-"""The verdict of `kcluster chaos run` says what became of the user's program."""
+"""The verdict of `kcluster chaos run` says how many faults struck, and what became of the user's
+program."""
 
 from __future__ import annotations
 
+import json
+import re
 import xml.etree.ElementTree as ET
 
+import pytest
+
 from kcluster.chaos import junit, page
-from kcluster.chaos.report import Report
+from kcluster.chaos.report import Report, with_faults
 from kcluster.cli.chaos_run import with_program
+from kcluster.cli.verdict import VerdictFormat, show
 from tests.chaos.reports import lost, small
 
 
@@ -21,6 +27,44 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost() -
     assert report.notes == ["the program ended with exit code 3"]
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
     assert 'exit code of the program</dt><dd class="bad">3' in page.document(report)
+
+
+@pytest.mark.parametrize(
+    ("struck", "least", "text", "outcome", "code"),
+    [
+        (2, 2, "2 faults struck while the program ran", "system-out", 0),
+        (0, 0, "no fault struck while the program ran, so this run says nothing", "skipped", 0),
+        (1, 2, "1 fault struck while the program ran, but --min-faults is 2", "failure", 10),
+    ],
+)
+def test_each_format_says_first_how_many_faults_struck(
+    struck: int, least: int, text: str, outcome: str, code: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    report = with_faults(small(), struck, least, has_program=True)
+    warning = "" if outcome == "system-out" else "warning: "
+
+    def shown(output_format: VerdictFormat) -> str:
+        show(report, output_format)
+        return capsys.readouterr().out
+
+    assert (report.exit_code, report.verdict) == (code, "untested" if code else "ok")
+    assert shown(VerdictFormat.TABLE).startswith(warning + text)
+    fields = json.loads(shown(VerdictFormat.JSON))
+    assert [*fields.items()][1] == ("faults_struck", struck)
+    assert text in fields["warning"] if warning else fields["warning"] is None
+    [suite] = ET.fromstring(shown(VerdictFormat.JUNIT))
+    [element] = suite[0]
+    assert element.tag == outcome and text in str(element.text)
+    assert (suite.get("failures"), suite.get("errors")) == (str(code // 10), "0")
+    body = shown(VerdictFormat.HTML).partition("<body>")[2]
+    assert re.sub("<.*?>", "", body).strip().startswith(warning.capitalize() + text)
+    assert ('<header class="ok">' in body) == (not warning)
+
+
+def test_too_few_faults_do_not_hide_lost_records() -> None:
+    report = with_faults(lost(), 0, 1, has_program=True)
+    assert (report.verdict, report.exit_code) == ("violated", 11)
+    assert failed_cases(report) == [junit.FAULTS, "no acknowledged record is lost"]
 
 
 def test_a_program_that_was_stopped_has_not_failed() -> None:

@@ -81,6 +81,11 @@ def test_a_step_waits_for_a_state(condition: str, now: Any, expected: bool) -> N
 
 
 @pytest.mark.parametrize("name", shipped())
+def test_a_shipped_scenario_strikes_as_soon_as_the_load_is_writing(name: str) -> None:
+    assert any(step.waits_for_load for step in find(name).steps)
+
+
+@pytest.mark.parametrize("name", shipped())
 def test_the_shipped_scenarios_are_valid_and_say_what_happens(name: str) -> None:
     scenario = find(name)
     assert scenario.about.endswith(".")

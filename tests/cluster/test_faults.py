@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
@@ -46,11 +47,29 @@ def test_an_impossible_fault_is_refused(cluster: Cluster) -> None:
 
 def test_a_scenario_breaks_the_cluster_until_the_end_of_the_block(cluster: Cluster) -> None:
     orders = cluster.topic("orders", partitions=1)
-    with cluster.chaos("flaky-answers", seed=1) as chaos:
-        for number in range(10):
-            orders.send(str(number))
+    with cluster.chaos("flaky-answers", seed=1, min_faults=1) as chaos:
+        sent = 0
+        while not chaos.faults_struck:
+            orders.send(str(sent))
+            sent += 1
     assert (chaos.report["verdict"], chaos.report["lost"]) == ("ok", 0)
-    assert len(orders.records()) == 10
+    assert chaos.faults_struck == chaos.report["faults_struck"] > 0
+    assert len(orders.records()) == sent
+
+
+@pytest.mark.long
+def test_a_scenario_without_a_fault_warns_or_fails(cluster: Cluster, tmp_path: Path) -> None:
+    late = tmp_path / "late.toml"
+    late.write_text('[[steps]]\nat = "1h"\nrun = "kill-broker 1"')
+    with pytest.warns(UserWarning, match="no fault struck"), cluster.chaos(str(late)):
+        pass
+    with AsyncCluster.of(cluster) as same:
+        chaos = asyncio.run(same.chaos(str(late), min_faults=1))
+    with pytest.raises(UsageError, match=r"0 faults struck .* min_faults is 1") as refused, chaos:
+        pass
+    assert (refused.value.exit_code, chaos.report["verdict"]) == (10, "untested")
+    with pytest.raises(KeyError), cluster.chaos(str(late), min_faults=1):
+        raise KeyError
 
 
 def test_an_unknown_scenario_is_refused(cluster: Cluster) -> None:
