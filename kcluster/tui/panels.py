@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from kcluster.model import COORDINATOR
+from kcluster.model import COORDINATOR, counted
 from kcluster.observe.held_back_texts import by_transaction
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -248,7 +248,10 @@ def _load(view: View, state: LoadState) -> list[Span]:
         case "over" if state.report is not None:
             report = state.report
             style = "good" if report.verdict == "ok" else "bad"
+            count = report.faults_struck
+            struck = f" {counted(count, 'fault') if count else 'no fault'} struck "
             return [
+                *([] if count is None else [(struck, "" if count else "warn")]),
                 (f" {report.verdict.upper()}  lost {report.lost:,}  ", style),
                 (f"duplicated {report.duplicated:,}  ", ""),
                 (f"reordered {report.reordered:,}  ", ""),

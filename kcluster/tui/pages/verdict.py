@@ -14,6 +14,8 @@ from kcluster.tui.scroll_page import ScrollPage
 FINDINGS_MAX = 20
 """How many findings are shown: those with the most records. The report has all of them."""
 
+NO_FAULT = "Warning: no fault struck while the load ran, so this run says nothing about failures."
+
 
 class Verdict(ScrollPage):
     name = "Result"
@@ -41,6 +43,8 @@ class Verdict(ScrollPage):
         else:
             found = load.report.findings if load.report is not None else []
             texts = [f"{each.text}: {': '.join(each.causes)}" for each in found[:FINDINGS_MAX]]
+            if load.report is not None and load.report.faults_struck == 0:
+                texts.insert(0, NO_FAULT)
             texts.append("q leaves the screen and prints the whole report; esc stays here.")
         for text in texts:
             rows += [((f" {line}", ""),) for line in wrapped(clean(text), width - 2)]
