@@ -100,6 +100,7 @@ def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: Li
     assert report["polled"] >= report["sent"]
     assert 0 < report["p50_ms"] <= report["p99_ms"]
     assert len(report["replicas"]) == 18
+    assert report["faults_struck"] == 0 and "while the load ran" in report["warning"]
     for partition in range(6):
         ends = {
             (replica["records"], replica["end_offset"])
