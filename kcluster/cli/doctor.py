@@ -24,7 +24,8 @@ def doctor(
     """Check this machine and a cluster for problems.
 
     Each check prints ✓ (no problem), ! (may become a problem) or ✗ (a problem). The exit code is 10
-    when there is a ✗. The command changes nothing.
+    when there is a ✗. A missing extra is a !, with the command that installs it. `doctor` itself
+    changes nothing.
 
     \b
     kcluster doctor -c dev

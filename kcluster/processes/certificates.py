@@ -16,18 +16,15 @@ happens in a process of its own, because the import takes 140 ms and much memory
 from __future__ import annotations
 
 import datetime
-import importlib.util
-import shlex
 import socket
 import subprocess
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster import interpreter
+from kcluster import extras, interpreter
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.listeners import WILDCARDS
 
@@ -147,9 +144,4 @@ def check(directory: Path) -> None:
 
 def check_installed() -> None:
     """Raises UsageError when `cryptography` is missing."""
-    if importlib.util.find_spec("cryptography") is None:
-        raise UsageError(
-            "TLS needs the Python package cryptography, which is not installed",
-            "kcluster makes the certificates of a cluster with it",
-            f"{shlex.quote(sys.executable)} -m pip install cryptography",
-        )
+    extras.require("tls", "TLS")

@@ -7,7 +7,6 @@ import os
 import platform as python_platform
 import re
 import resource
-import shlex
 import shutil
 import sys
 import tomllib
@@ -18,6 +17,7 @@ from typing import Final
 import msgspec
 
 import kcluster
+from kcluster.extras import EXTRAS, install_command, package_of
 from kcluster.processes.sockets import SOCKET_PATH_MAX, bases
 
 OK: Final = "ok"
@@ -53,6 +53,7 @@ def check_machine(data: Path) -> Iterator[Finding]:
     yield check_python(sys.version_info[:3])
     yield check_kernel()
     yield check_dependencies(requirements())
+    yield from map(check_extra, EXTRAS)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     yield check_files(soft, hard)
     yield from check_disk(data)
@@ -91,13 +92,13 @@ def check_kernel() -> Finding:
 
 def requirements() -> list[str]:
     """The dependencies of kcluster, such as "pyzmq<28,>=27", from the source tree or from the
-    installed package."""
+    installed package. Those that only some versions of Python need are left out."""
     assert kcluster.__file__ is not None
     project = Path(kcluster.__file__).parent.parent / "pyproject.toml"
     try:
         found = tomllib.loads(project.read_text("utf-8"))["project"]
         if found["name"] == "kcluster":
-            return list(found["dependencies"])
+            return [line for line in found["dependencies"] if ";" not in line]
     except (OSError, KeyError, tomllib.TOMLDecodeError):
         pass
     try:
@@ -107,13 +108,18 @@ def requirements() -> list[str]:
     return [line for line in wanted if ";" not in line]
 
 
-def check_dependencies(wanted: list[str]) -> Finding:
+def check_extra(name: str) -> Finding:
+    """A missing extra is only a warning, because clusters run without it."""
+    extra = EXTRAS[name]
+    found = check_dependencies(list(extra.modules), name)
+    verdict = OK if found.verdict == OK else WARNING
+    return Finding("extra", verdict, f"{name}, for {extra.purpose}: {found.text}", found.hint)
+
+
+def check_dependencies(wanted: list[str], extra: str = "") -> Finding:
     found, problems, missing = [], [], []
     for line in wanted:
-        match = re.match(r"[A-Za-z0-9._-]+", line)
-        if match is None:
-            continue
-        name = match[0]
+        name = package_of(line)
         try:
             version = importlib.metadata.version(name)
         except importlib.metadata.PackageNotFoundError:
@@ -126,8 +132,7 @@ def check_dependencies(wanted: list[str]) -> Finding:
             problems.append(f"{name} {version} is not {bounds.strip()}")
             missing.append(line)
     if problems:
-        hint = f"make setup, or pip install {shlex.join(missing)}"
-        return Finding("dependencies", WRONG, "; ".join(problems), hint)
+        return Finding("dependencies", WRONG, "; ".join(problems), install_command(missing, extra))
     return Finding("dependencies", OK, ", ".join(found) or "the list of dependencies is missing")
 
 

@@ -13,16 +13,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib.util
-import shlex
 import signal
 import socket
-import sys
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Final, Protocol
 
-from kcluster.errors import UsageError
 from kcluster.model import REGISTRY
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.compactors import EXIT_NOT_STARTED
@@ -35,31 +31,6 @@ from kcluster.wire.control import RegistryStatus
 from kcluster.world import process_table
 
 ENTRY: Final = "kcluster.processes.registry"
-
-LIBRARIES: Final = {
-    "jsonschema": "jsonschema",
-    "protobuf": "google.protobuf",
-    "grpcio-tools": "grpc_tools",
-    "googleapis-common-protos": "google.type",
-}
-"""The packages of the extra `registry`, each with its module."""
-
-
-def check_installed() -> None:
-    """Raises UsageError when a package of the extra `registry` is missing."""
-    if missing := [package for package, module in LIBRARIES.items() if not _exists(module)]:
-        raise UsageError(
-            "the schema registry needs Python packages that are not installed",
-            f"missing: {', '.join(missing)}",
-            f"{shlex.quote(sys.executable)} -m pip install {' '.join(missing)}",
-        )
-
-
-def _exists(module: str) -> bool:
-    try:
-        return importlib.util.find_spec(module) is not None
-    except ModuleNotFoundError:  # its parent package is missing
-        return False
 
 
 class Supervising(Protocol):

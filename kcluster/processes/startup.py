@@ -19,6 +19,7 @@ from pathlib import Path
 
 import msgspec
 
+from kcluster import extras
 from kcluster.config.users import stored_warnings
 from kcluster.errors import UsageError
 from kcluster.model import SUPERVISOR
@@ -28,7 +29,6 @@ from kcluster.processes.control_server import ControlServer
 from kcluster.processes.deletion_watch import DeletionWatch
 from kcluster.processes.links import InUse
 from kcluster.processes.listeners import checked_listeners, listen_as_asked, notes
-from kcluster.processes.registry_process import check_installed
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.small_files import open_log
 from kcluster.processes.spawner import Spawner
@@ -223,7 +223,7 @@ def _claim(up: c.Up) -> Workdir:
         cluster.security = _security(up, cluster)
         has_registry = bool(cluster.registry_port) if up.has_registry is None else up.has_registry
         if has_registry:
-            check_installed()
+            extras.require("registry", "the schema registry")
         if cluster.security.has_tls:
             # This can take long, and another program could take a port that was chosen before it.
             certificates.prepare(

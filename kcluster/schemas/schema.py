@@ -10,13 +10,12 @@ from __future__ import annotations
 import abc
 import enum
 import importlib
-import shlex
-import sys
 from collections.abc import Callable, Iterable, Mapping
 from types import ModuleType
 from typing import ClassVar, Final, NamedTuple
 
-from kcluster.errors import KclusterError, UsageError
+from kcluster.errors import KclusterError
+from kcluster.extras import not_installed
 
 TEXT_BYTES_MAX: Final = 1 << 20
 """The largest schema. Each is stored in one record, which brokers limit to about this size."""
@@ -114,35 +113,26 @@ def violations(level: str, new: Schema, old: Schema, version: int) -> list[str]:
 
 
 _CLASSES: Final = {
-    SchemaType.AVRO: ("avro_schema", "AvroSchema", ""),
-    SchemaType.JSON: ("json_schema", "JsonSchema", "jsonschema"),
-    SchemaType.PROTOBUF: (
-        "protobuf_schema",
-        "ProtobufSchema",
-        "grpcio-tools googleapis-common-protos",
-    ),
+    SchemaType.AVRO: ("avro_schema", "AvroSchema"),
+    SchemaType.JSON: ("json_schema", "JsonSchema"),
+    SchemaType.PROTOBUF: ("protobuf_schema", "ProtobufSchema"),
 }
-"""The module and the class of each format, and the packages that it needs."""
+"""The module and the class of each format."""
 
 
 def class_of(kind: SchemaType) -> type[Schema]:
     """Raises UsageError when the libraries of this format are not installed."""
-    module, name, _ = _CLASSES[kind]
+    module, name = _CLASSES[kind]
     found: type[Schema] = getattr(imported(kind, module), name)
     return found
 
 
 def imported(kind: SchemaType, module: str) -> ModuleType:
     """A module of this package. Raises UsageError as `class_of` does."""
-    _, _, packages = _CLASSES[kind]
     try:
         return importlib.import_module(f"kcluster.schemas.{module}")
     except ModuleNotFoundError as error:
-        raise UsageError(
-            f"schemas of the type {kind} need the module {error.name}, which is not installed",
-            "it belongs to the extra `registry` of kcluster",
-            f"{shlex.quote(sys.executable)} -m pip install {packages}",
-        ) from None
+        raise not_installed("registry", f"a schema of the type {kind}") from error
 
 
 def parse(

@@ -137,7 +137,7 @@ def test_tls_works_with_its_extra_and_is_refused_without_it(
 ) -> None:
     environment.install(wheel)
     up = "kcluster", "up", "--detach", "--any-port", "--tls"
-    with pytest.raises(AssertionError, match="-m pip install cryptography"):
+    with pytest.raises(AssertionError, match="-m pip install 'cryptography>=42'"):
         environment.run(*up)
     environment.install(f"{wheel}[tls]", "cryptography==42")
     environment.run(*up)

@@ -6,12 +6,10 @@ import base64
 import http.client
 import json
 import os
-import re
 import signal
 import socket
 import ssl
 import time
-import tomllib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -21,8 +19,6 @@ import psutil
 import pytest
 
 from kcluster import Cluster
-from kcluster.errors import UsageError
-from kcluster.processes import registry_process
 from kcluster.processes.issuing import issue_for_client
 from kcluster.wire.control import RegistryStatus
 from tests.commands import kcluster
@@ -256,16 +252,3 @@ def test_the_cluster_keeps_its_registry_and_the_port(
         assert status()["schema_registry"] is None
     finally:
         kcluster("down", "--force", *name)
-
-
-def test_a_missing_library_is_named_with_its_command(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(registry_process.LIBRARIES, "absent-package", "absent_package.part")
-    with pytest.raises(UsageError) as refused:
-        registry_process.check_installed()
-    assert refused.value.hint.endswith("-m pip install absent-package")
-
-
-def test_the_libraries_that_up_looks_for_are_those_of_the_extra() -> None:
-    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
-    wanted = project["optional-dependencies"]["registry"]
-    assert {re.split("[<>=]", each)[0] for each in wanted} == registry_process.LIBRARIES.keys()

@@ -32,9 +32,9 @@ def verdicts(findings: list[Finding]) -> dict[str, str]:
 
 def test_each_check_runs_on_this_machine(home: Path) -> None:
     found = list(check_machine.check_machine(home))
-    assert {"python", "kernel", "dependencies", "descriptors", "disk", "memory", "sockets"} == {
-        finding.check for finding in found
-    }
+    assert {finding.check for finding in found} == {
+        "python", "kernel", "dependencies", "extra", "descriptors", "disk", "memory", "sockets",
+    }  # fmt: skip
     assert all(finding.hint for finding in found if finding.verdict != OK)
     assert verdicts(found)["python"] == verdicts(found)["dependencies"] == OK
 

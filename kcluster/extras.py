@@ -1,0 +1,152 @@
+"""The extras of the package, and the command that installs a missing one.
+
+The command fits the installer that made this environment, which is recognized by its files:
+
+    pipx_metadata.json     pipx inject, which `pipx upgrade` and `pipx reinstall` keep
+    uv-receipt.toml        uv tool install, from the same source and with the extras that are there
+    the module pip         python -m pip install
+    `uv` in pyvenv.cfg     uv pip install
+
+No command asks a registry for kcluster itself, because that name belongs to another project on
+PyPI. A command names the packages of the extra, or the place from which kcluster was installed.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import os
+import re
+import shlex
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kcluster.errors import UsageError
+
+
+class Extra(NamedTuple):
+    purpose: str
+    modules: dict[str, str]
+    """The requirements of the extra as pyproject.toml has them, each with one of its modules."""
+
+
+EXTRAS: Final = {
+    "tls": Extra("clusters with TLS", {"cryptography>=42": "cryptography"}),
+    "registry": Extra(
+        "the schema registry",
+        {
+            "jsonschema>=4.18,<5": "jsonschema",
+            "protobuf>=6.32,<8": "google.protobuf",
+            "grpcio-tools>=1.75,<2": "grpc_tools",
+            "googleapis-common-protos>=1.70,<2": "google.type",
+        },
+    ),
+    "web": Extra(
+        "the TUI in a browser",
+        {"aiohttp>=3.10,<4": "aiohttp", "textual-serve>=1.1.3,<2": "textual_serve"},
+    ),
+}
+
+
+def missing(extra: str) -> list[str]:
+    """The requirements of this extra that are not installed."""
+    return [wanted for wanted, module in EXTRAS[extra].modules.items() if not _exists(module)]
+
+
+def require(extra: str, subject: str) -> None:
+    """Raises UsageError when a package of the extra is missing. `subject` is what needs it."""
+    if missing(extra):
+        raise not_installed(extra, subject)
+
+
+def not_installed(extra: str, subject: str, exit_code: int = 1) -> UsageError:
+    """The error for a `subject`, such as "TLS", that cannot import a package of this extra."""
+    wanted = missing(extra) or list(EXTRAS[extra].modules)
+    return UsageError(
+        f"{subject} needs the extra `{extra}`, which is not installed",
+        f"missing Python packages: {', '.join(map(package_of, wanted))}",
+        install_command(wanted, extra),
+        exit_code,
+    )
+
+
+def package_of(requirement: str) -> str:
+    """The name in a requirement: "rich" for "rich>=13.8,<16"."""
+    return re.split(r"[^\w.-]", requirement, maxsplit=1)[0]
+
+
+def install_command(requirements: Sequence[str], extra: str = "") -> str:
+    """The shell command that adds these packages to this environment and removes none. `extra` is
+    the extra to which they belong, if there is one."""
+    # Servers run without `site`, so that their `sys.prefix` is not the virtual environment.
+    python = sys.executable
+    environment = Path(python).parent.parent
+    if (environment / "pipx_metadata.json").exists() and environment.parent.name == "venvs":
+        command = ["pipx", "inject", *_pipx_options(environment, requirements), environment.name]
+    elif extra and (again := _uv_tool_again(environment, extra)):
+        return shlex.join(again)
+    elif _exists("pip") and not (environment / "uv-receipt.toml").exists():
+        command = [python, "-m", "pip", "install"]
+    elif re.search(r"^uv *=", _text(environment / "pyvenv.cfg"), re.MULTILINE):
+        command = ["uv", "pip", "install", "--python", python]
+    else:
+        command = ["pip", "--python", python, "install"]
+    return shlex.join([*command, *requirements])
+
+
+def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
+    """pipx skips a package that is installed in any version, unless it has --force."""
+    import importlib.metadata  # noqa: PLC0415 - slow to import
+
+    names = map(package_of, requirements)
+    is_replacing = any(list(importlib.metadata.distributions(name=name)) for name in names)
+    home = environment.parent.parent
+    is_global = home == Path(os.environ.get("PIPX_GLOBAL_HOME", "/opt/pipx"))
+    is_global &= home != Path(os.environ.get("PIPX_HOME", ""))
+    return ["--global"] * is_global + ["--force"] * is_replacing
+
+
+def _uv_tool_again(environment: Path, extra: str) -> list[str]:
+    """The `uv tool install` that made this environment, with one more extra.
+
+    uv removes every package that this command does not ask for, so it has all extras that are
+    installed. The result is empty if the command cannot be repeated exactly: it had other packages
+    or options, or its source is gone."""
+    import tomllib  # noqa: PLC0415 - only this error needs it
+
+    try:
+        tool = tomllib.loads(_text(environment / "uv-receipt.toml"))["tool"]
+        [own] = tool["requirements"]
+    except (ValueError, KeyError):
+        return []
+    if tool.keys() - {"requirements", "entrypoints", "python"} or own.get("name") != "kcluster":
+        return []
+    # uv records a branch, tag or commit as the query of the address.
+    git = re.fullmatch(r"([^?#]+)(?:\?(?:rev|branch|tag)=([\w./-]+))?", own.get("git", ""))
+    path = own.get("directory") or own.get("editable") or own.get("path")
+    if git:
+        source = f"git+{git[1]}@{git[2]}" if git[2] else f"git+{git[1]}"
+    elif path and Path(path).is_absolute() and Path(path).exists():
+        source = path
+    else:
+        return []
+    extras = {extra, *own.get("extras", ()), *(name for name in EXTRAS if not missing(name))}
+    options = ["--python", tool["python"]] if "python" in tool else []
+    options += ["--editable"] if "editable" in own else []
+    return ["uv", "tool", "install", *options, f"{source}[{','.join(sorted(extras))}]"]
+
+
+def _text(file: Path) -> str:
+    """The text of a file; "" if it cannot be read."""
+    try:
+        return file.read_text("utf-8", "replace")
+    except OSError:
+        return ""
+
+
+def _exists(module: str) -> bool:
+    try:
+        return importlib.util.find_spec(module) is not None
+    except ModuleNotFoundError:  # its parent package is missing
+        return False
