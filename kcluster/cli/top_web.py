@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import ipaddress
 import os
 import shlex
 import socket
 import sys
 
-from kcluster import interpreter
+from kcluster import extras, interpreter
 from kcluster.cli import output
 from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.model import address_text
@@ -21,12 +20,7 @@ LOOPBACK = "127.0.0.1"
 def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) -> None:
     """`name` stands for the cluster in the title of the page. Each tab runs the command line of
     this process again, so that all other options of `top` apply to it."""
-    if not all(map(importlib.util.find_spec, ("textual_serve", "aiohttp"))):
-        raise UsageError(
-            "--web needs the Python package textual-serve, which is not installed",
-            "it belongs to the extra `web` of kcluster",
-            f"{shlex.quote(sys.executable)} -m pip install textual-serve",
-        )
+    extras.require("web", "--web")
     from kcluster.tui.web.server import Server
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")

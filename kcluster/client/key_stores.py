@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from kcluster.client.security import PEM
 from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.extras import not_installed
 
 JKS: Final = b"\xfe\xed\xfe\xed"
 """The first bytes of Java's own format."""
@@ -156,12 +157,8 @@ def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
         from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - an extra
         from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
     except ImportError:
-        raise UsageError(
-            f"{path} cannot be read",
-            "PKCS12 needs the package cryptography",
-            "pip install cryptography, or convert the file to PEM",
-            EXIT_USAGE,
-        ) from None
+        subject = f"{path}, which is PKCS12 and not PEM,"
+        raise not_installed("tls", subject, EXIT_USAGE) from None
     try:
         return pkcs12.load_pkcs12(content, password.encode() or None), serialization
     except ValueError:

@@ -212,4 +212,4 @@ def test_without_the_extra_the_error_says_how_to_get_it(monkeypatch: pytest.Monk
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     with pytest.raises(UsageError) as refused:
         top_web.serve("dev", None, None, is_read_only=False)
-    assert refused.value.hint.endswith("-m pip install textual-serve")
+    assert refused.value.hint.endswith(" 'aiohttp>=3.10,<4' 'textual-serve>=1.1.3,<2'")

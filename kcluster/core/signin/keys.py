@@ -165,7 +165,7 @@ def _is_of_curve(content: bytes, signature: bytes, algorithm: Algorithm, key: Ke
         from cryptography.hazmat.primitives.asymmetric import ec, utils  # noqa: PLC0415
     except ImportError:
         raise InvalidToken(
-            "to check it, the broker needs the package cryptography: pip install cryptography"
+            "to check it, the broker needs the extra `tls`: `kcluster doctor` prints the command"
         ) from None
     curve, hash = {
         "P-256": (ec.SECP256R1(), hashes.SHA256()),

@@ -69,7 +69,7 @@ def test_a_refusal_says_what_does_not_fit(
 
 def test_elliptic_curves_need_a_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cryptography.exceptions", None)
-    with pytest.raises(InvalidToken, match="pip install cryptography"):
+    with pytest.raises(InvalidToken, match="needs the extra `tls`: `kcluster doctor` prints"):
         check(SIGNATURE)
 
 
