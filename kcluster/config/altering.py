@@ -5,22 +5,77 @@ from __future__ import annotations
 import re
 from typing import Final
 
+import msgspec
+
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
+from kcluster.config.definition import Definition
+from kcluster.config.other_releases import why_without_effect
+from kcluster.config.values import Kind
 from kcluster.errors import ApiError, ErrorCode
 
 RETENTION: Final = ("log.retention.ms", *SYNONYMS["log.retention.ms"])
+FOR_ALL_LISTENERS: Final = "All listeners of a kcluster broker have the same settings."
+
 _OF_A_LISTENER: Final = re.compile(r"listener\.name\.[^.]*\.(.*)")
 
+# These three follow Kafka's `DynamicBrokerConfig.validateConfigs` (KIP-226).
+_NEED_A_LISTENER: Final = ("ssl.keystore.", "ssl.truststore.", "ssl.key.")
+_NEED_A_BROKER: Final = ("ssl.", "sasl.", "listener.security.")
+_OF_LISTENERS_OF_ALL_BROKERS: Final = (
+    "max.connections", "max.connection.creation.rate", "num.network.threads",
+)  # fmt: skip
 
-def check_broker_change(name: str, value: str) -> str:
+
+def without_listener(name: str) -> Definition | None:
+    """The setting that `listener.name.LISTENER.SETTING` or
+    `listener.name.LISTENER.MECHANISM.SETTING` stands for; None for any other name."""
+    match = _OF_A_LISTENER.fullmatch(name)
+    if match is None:
+        return None
+    return BROKER_SETTINGS.get(match[1]) or BROKER_SETTINGS.get(match[1].partition(".")[2])
+
+
+def described_definition(name: str) -> Definition:
+    """The setting as DescribeConfigs shows it. As in Kafka, one of a listener has the type of the
+    plain setting and is shown as read-only, and the type of an unknown one is UNKNOWN."""
+    if name in BROKER_SETTINGS:
+        return BROKER_SETTINGS[name]
+    plain = without_listener(name)
+    if plain is None:
+        return Definition(name, Kind.UNKNOWN, None, no_effect=why_without_effect(name))
+    no_effect = plain.no_effect or plain.refused or FOR_ALL_LISTENERS
+    return msgspec.structs.replace(plain, name=name, is_dynamic=False, no_effect=no_effect)
+
+
+def check_broker_change(name: str, value: str, *, is_for_all_brokers: bool) -> str:
     """The value to store. Raises ApiError INVALID_REQUEST, as Kafka's `ConfigAdminManager` does.
 
     As in Kafka, unknown settings are accepted and stored, because they may belong to a plugin.
     """
     of_listener = _OF_A_LISTENER.fullmatch(name)
     definition = BROKER_SETTINGS.get(of_listener[1] if of_listener else name)
-    if definition is None:
-        return value
+    if definition is not None:
+        value = _checked_value(name, definition, value)
+    if name in BROKER_SETTINGS and name.startswith(_NEED_A_LISTENER):
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST,
+            "These security configs can be dynamically updated only per-listener using the "
+            f"listener prefix: [{name}]",
+        )
+    if of_listener:
+        needs_a_broker = of_listener[1] not in _OF_LISTENERS_OF_ALL_BROKERS
+    else:
+        needs_a_broker = definition is not None and name.startswith(_NEED_A_BROKER)
+    if needs_a_broker and is_for_all_brokers:
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST,
+            "Cannot update these configs at default cluster level, broker id must be specified: "
+            f"[{name}]",
+        )
+    return value
+
+
+def _checked_value(name: str, definition: Definition, value: str) -> str:
     if not definition.is_dynamic:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Cannot update these configs dynamically: [{name}]"

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
-from kcluster.config.topics import TOPIC_SETTINGS
+from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
 from kcluster.config.values import LONG_MAX
 
 
@@ -70,6 +70,10 @@ class Settings:
         return self._log_config
 
     def _make_log_config(self, overrides: Mapping[str, str]) -> LogConfig:
+        if TIMESTAMP_DIFFERENCE in overrides:  # KIP-937
+            limits = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
+            overrides = {**dict.fromkeys(limits, overrides[TIMESTAMP_DIFFERENCE]), **overrides}
+
         def number(name: str) -> int:
             return int(self.topic_text(name, overrides))
 

@@ -1,7 +1,7 @@
 """Checks the settings that a cluster is started with: `kcluster up -X`, and configuration files.
 
 Users copy them from other clusters. So names are also accepted as container images have them in
-their environment (`KAFKA_LOG_RETENTION_HOURS`), and settings that Kafka 4 has removed are known.
+their environment (`KAFKA_LOG_RETENTION_HOURS`), and so are the settings of `other_releases`.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from typing import Final
 
 import msgspec
 
-from kcluster.config.altering import check_retention
+from kcluster.config.altering import FOR_ALL_LISTENERS, check_retention, without_listener
 from kcluster.config.brokers import BROKER_SETTINGS
+from kcluster.config.other_releases import ONCE_LOOSER, RENAMED, todays_value, why_without_effect
 from kcluster.config.settings import Settings
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_together
 from kcluster.config.users import users_problem
@@ -42,26 +43,13 @@ _REMOVED: Final = {
     "host.name": "`kcluster up --host` sets it.",
     "port": "`kcluster up --port` sets it.",
     "create.topics": "`kcluster up --topic NAME:PARTITIONS:REPLICAS` creates topics.",
-    "zookeeper.connect": "kcluster needs no ZooKeeper: leave it out.",
-    "log.message.timestamp.difference.max.ms": "Kafka 4 has log.message.timestamp.before.max.ms "
-    "and log.message.timestamp.after.max.ms in its place.",
 }
 """Settings of older versions and of container images that are refused, with what to use instead.
 Ignoring them would change what the cluster does."""
 
-_REMOVED_WITHOUT_EFFECT: Final = (
-    "broker.id.generation.enable", "control.plane.listener.name", "controlled.shutdown.max.retries",
-    "controlled.shutdown.retry.backoff.ms", "group.coordinator.new.enable",
-    "inter.broker.protocol.version", "log.message.downconversion.enable",
-    "log.message.format.version", "offsets.commit.required.acks", "quota.consumer.default",
-    "quota.producer.default", "reserved.broker.max.id",
-)  # fmt: skip
-"""Settings that Kafka 4 has removed and that have no effect in kcluster."""
-
-_PLUGINS: Final = ("confluent.", "password.encoder.", "zookeeper.")
-"""Prefixes of settings for plugins and ZooKeeper, which have no effect."""
-_OF_JAVA: Final = ("heap.opts", "opts", "jvm.performance.opts", "gc.log.opts", "log4j.", "jmx.")
-"""Prefixes of variables with which container images configure the Java virtual machine."""
+_OF_SECURITY: Final = ("ssl.", "sasl.", "connections.max.reauth.ms")
+"""Settings that are refused for one listener, if they have an effect for all. A user who relies on
+one of them must not get a cluster that is less secure."""
 
 
 class Refusal(msgspec.Struct, frozen=True):
@@ -82,18 +70,28 @@ class Start(msgspec.Struct, frozen=True):
     refused: list[Refusal]
     """Settings that are not possible. If there are any, the cluster must not be started."""
 
+    def notes(self) -> list[str]:
+        """What the user has to be told about `no_effect`: one line for each reason."""
+        names: dict[str, list[str]] = {}
+        for name, reason in self.no_effect.items():
+            names.setdefault(reason, []).append(name)
+        return [f"configs without effect: {', '.join(each)}. {why}" for why, each in names.items()]
+
 
 def read_start(given: Mapping[str, str]) -> Start:
     """Check the given settings."""
     start = Start({}, {}, [])
-    for typed, value in given.items():
+    # An old name comes first, so that today's name replaces its value.
+    for typed, value in sorted(given.items(), key=lambda each: kafka_name(each[0]) not in RENAMED):
         name = kafka_name(typed)
-        try:
-            why = _take(start, name, value)
-        except ApiError as error:
-            why = error.message or error.code.name
-        if why:
-            start.refused.append(Refusal(f"{typed}={value}", why))
+        for todays in RENAMED.get(name, (name,)):
+            try:
+                why = _take(start, todays, todays_value(name, value))
+            except ApiError as error:
+                why = error.message or error.code.name
+            if why:
+                start.refused.append(Refusal(f"{typed}={value}", why))
+                break
     if not start.refused:
         start.refused.extend(_together(start.options))
     return start
@@ -121,13 +119,17 @@ def _take(start: Start, name: str, value: str) -> str:
     for a value that is not allowed."""
     if name in _REMOVED:
         return _REMOVED[name]
-    if name in _REMOVED_WITHOUT_EFFECT or name.startswith(_PLUGINS + _OF_JAVA):
-        start.no_effect[name] = "Apache Kafka 4 has no such broker setting."
-        return ""
     definition = BROKER_SETTINGS.get(name)
     if definition is None:
-        return _unknown(name)
-    parsed = definition.parse(value)
+        return _take_other(start, name)
+    try:
+        parsed = definition.parse(value)
+    except ApiError:
+        if name not in ONCE_LOOSER:
+            raise
+        msgspec.structs.replace(definition, low=None, high=None, choices=()).parse(value)
+        start.no_effect[name] = definition.no_effect
+        return ""
     holds = parsed == (definition.default or "") and name not in _SET_ELSEWHERE
     if definition.refused and name not in BROKER_ID and not holds:
         return definition.refused
@@ -137,6 +139,23 @@ def _take(start: Start, name: str, value: str) -> str:
     start.options[name] = parsed
     if definition.no_effect:
         start.no_effect[name] = definition.no_effect
+    return ""
+
+
+def _take_other(start: Start, name: str) -> str:
+    """Like `_take`, for a setting of one listener or of another release, or an unknown one."""
+    definition = without_listener(name)
+    if definition is None:
+        no_effect = why_without_effect(name)
+    elif definition.refused:
+        return definition.refused
+    elif definition.name.startswith(_OF_SECURITY) and not definition.no_effect:
+        return f"{FOR_ALL_LISTENERS} Give it as {definition.name}."
+    else:
+        no_effect = definition.no_effect or FOR_ALL_LISTENERS
+    if not no_effect:
+        return _unknown(name)
+    start.no_effect[name] = no_effect
     return ""
 
 

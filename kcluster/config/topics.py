@@ -1,6 +1,7 @@
 """The settings of topics: all those of Apache Kafka 4.3's `LogConfig`, with its rules.
 
-If a topic does not have a setting, the broker setting that `synonym` names applies.
+If a topic does not have a setting, the broker setting that `synonym` names applies. Those that
+only other releases from 3.0 to 4.4 have are accepted too, and listed only when they are set.
 """
 
 from __future__ import annotations
@@ -18,9 +19,13 @@ _B, _S, _I, _L, _D, _LIST = (
 
 AS_PRODUCED: Final = "kcluster stores every batch as its producer compressed it."
 NO_TIERS: Final = "kcluster has no tiered storage."
+NO_DEAD_LETTERS: Final = "kcluster has no dead-letter queues for share groups (KIP-1191)."
+NO_RECORD_LIMIT: Final = "kcluster has no setting that limits the size of one decompressed record."
+ONE_FORMAT: Final = "kcluster has only the record format of Kafka 0.11 and later."
 
 CODECS: Final = ("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")
 REMOTE_STORAGE: Final = "remote.storage.enable"
+TIMESTAMP_DIFFERENCE: Final = "message.timestamp.difference.max.ms"
 
 TOPIC_SETTINGS: Final = table(
     Definition("cleanup.policy", _LIST, "delete", choices=("compact", "delete"),
@@ -114,6 +119,19 @@ TOPIC_SETTINGS: Final = table(
          synonym="unclean.leader.election.enable",
          doc="Unclean leader election lets a replica become leader that may lack acknowledged "
          "records."),
+    # Kafka 3 has these.
+    Definition("message.downconversion.enable", _B, None, is_listed=False, no_effect=ONE_FORMAT),
+    Definition("message.format.version", _S, None, is_listed=False, no_effect=ONE_FORMAT),
+    Definition(TIMESTAMP_DIFFERENCE, _L, None, low=0, is_listed=False,
+         doc="Kafka 3's name for both message.timestamp.before.max.ms and "
+         "message.timestamp.after.max.ms. It applies where the topic does not have these."),
+    # Kafka 4.4 has these.
+    Definition("errors.deadletterqueue.group.enable", _B, None, is_listed=False,
+         no_effect=NO_DEAD_LETTERS),
+    Definition("max.decompressed.message.bytes", _I, None, low=1, is_listed=False,
+         no_effect=NO_RECORD_LIMIT),
+    Definition("remote.copy.lag.bytes", _L, None, low=-1, is_listed=False, no_effect=NO_TIERS),
+    Definition("remote.copy.lag.ms", _L, None, low=-1, is_listed=False, no_effect=NO_TIERS),
 )  # fmt: skip
 
 

@@ -49,7 +49,6 @@ def test_a_compose_file_of_a_single_broker_is_understood() -> None:
         ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092", "--advertise"),
         ("log.dirs", "/var/lib/kafka", "--dir"),
         ("process.roles", "broker,controller", "kcluster starts the brokers"),
-        ("zookeeper.connect", "zookeeper:2181", "no ZooKeeper"),
         ("broker.rack", "a", "--racks"),
         ("ssl.keystore.location", "/keys", "`kcluster up --tls`"),
         ("ssl.principal.mapping.rules", "alice", "Invalid rule: alice"),

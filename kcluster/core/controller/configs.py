@@ -91,7 +91,7 @@ def check_config(resource: int, name: str, key: str, value: str) -> str:
             f"Broker-level {key} cannot be altered: the controller uses it for elections. Set it"
             " for all brokers (with an empty broker name) or for a topic.",
         )
-    return check_broker_change(key, value)
+    return check_broker_change(key, value, is_for_all_brokers=not name)
 
 
 def check_together(settings: Settings, resource: int, overrides: Mapping[str, str]) -> None:

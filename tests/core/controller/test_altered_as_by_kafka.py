@@ -34,6 +34,9 @@ OTHERWISE = {
     ("listeners", "PLAINTEXT://:9999"): "kcluster up --port",
     ("ssl.keystore.location", "/x"): "makes the certificates",
     ("listener.name.plaintext.ssl.keystore.location", "/x"): "makes the certificates",
+    # Kafka 3 has these settings of topics, and kcluster accepts those of every release since 3.0.
+    ("message.format.version", "3.0"): "",
+    ("message.downconversion.enable", "true"): "",
     # This is a setting of kcluster, which Kafka takes for one of a plugin.
     ("fault.injection.enable", "true"): "Cannot update these configs dynamically",
 }
@@ -67,3 +70,32 @@ def test_a_change_is_answered_as_by_kafka(p: Playbook, answer: dict[str, Any]) -
         assert kept is None
     elif answer["resource"] == "topic":
         assert kept == answer["shown"]
+
+
+NEEDS_A_LISTENER = (
+    "These security configs can be dynamically updated only per-listener using the listener prefix"
+)
+NEEDS_A_BROKER = "Cannot update these configs at default cluster level, broker id must be specified"
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "of_one", "of_all"),
+    [
+        ("ssl.truststore.type", "PEM", NEEDS_A_LISTENER, NEEDS_A_LISTENER),
+        ("ssl.keystore.type", "JKS", NEEDS_A_LISTENER, NEEDS_A_LISTENER),
+        ("ssl.protocol", "TLSv1.2", "", NEEDS_A_BROKER),
+        ("listener.name.plaintext.ssl.truststore.type", "PEM", "", NEEDS_A_BROKER),
+        ("listener.name.plaintext.foo", "5", "", NEEDS_A_BROKER),
+        ("listener.name.plaintext.max.connections", "100", "", ""),
+        ("group.share.enable", "true", "", ""),
+    ],
+)
+def test_settings_of_security_need_a_listener_or_a_broker(
+    p: Playbook, key: str, value: str, of_one: str, of_all: str
+) -> None:
+    """The responses are those of Apache Kafka 4.4.0."""
+    for name, refusal in (("1", of_one), ("", of_all)):
+        response = change(p, (key, SET, value), resource=BROKER_RESOURCE, name=name)
+        wanted = (42, f"{refusal}: [{key}]") if refusal else (0, None)
+        assert (response.error_code, response.error_message) == wanted
+        assert not change(p, (key, 1, None), resource=BROKER_RESOURCE, name=name).error_code

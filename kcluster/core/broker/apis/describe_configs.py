@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition, Kind
+from kcluster.config.altering import described_definition
 from kcluster.config.brokers import synonyms_of
 from kcluster.config.groups import CLIENT_METRICS_SETTINGS, GROUP_SETTINGS
 from kcluster.core.metadata.image import (
@@ -178,7 +179,7 @@ def _of_group(broker: Parts, group: str) -> Iterator[Described]:
 
 def _of_cluster(broker: Parts) -> Iterator[Described]:
     for name, value in broker.known.image.overrides(BROKER_RESOURCE, "").items():
-        definition = _broker_definition(name)
+        definition = described_definition(name)
         yield Described(
             definition, [(name, value, CLUSTER_OVERRIDE)], value, not definition.is_dynamic
         )
@@ -188,18 +189,12 @@ def _of_broker(broker: Parts) -> Iterator[Described]:
     layers = [layer for layer, _ in _layers(broker)]
     names = [name for name, definition in BROKER_SETTINGS.items() if definition.is_listed]
     for name in dict.fromkeys([*names, *(name for layer in layers for name in layer)]):
-        definition = _broker_definition(name)
+        definition = described_definition(name)
         synonyms = broker_synonyms(broker, name)
         value = next((_shown(definition, text) for own, text, _ in synonyms if own == name), None)
         yield Described(
             definition, synonyms, value, not definition.is_dynamic or bool(definition.refused)
         )
-
-
-def _broker_definition(name: str) -> Definition:
-    """A setting of this name. The type of an unknown setting is UNKNOWN, and its value is not
-    returned to clients, as in Kafka."""
-    return BROKER_SETTINGS.get(name) or Definition(name, Kind.UNKNOWN, None)
 
 
 def _layers(broker: Parts) -> tuple[tuple[Mapping[str, str], int], ...]:

@@ -194,6 +194,28 @@ def test_settings_without_effect_say_so_in_their_documentation() -> None:
     assert "as its producer compressed it" in configs["compression.type"].documentation
 
 
+@pytest.mark.parametrize(
+    ("setting", "value", "config_type"),
+    [
+        ("ssl.truststore.type", "5", 2),
+        ("max.connections", "5", 3),
+        ("plain.connections.max.reauth.ms", "5", 5),
+        ("ssl.keystore.password", None, 9),
+        ("plain.sasl.jaas.config", None, 9),
+        ("foo", None, 0),
+    ],
+)
+def test_a_setting_of_a_listener_is_a_secret_only_if_the_plain_one_is(
+    setting: str, value: str | None, config_type: int
+) -> None:
+    name = f"listener.name.plaintext.{setting}"
+    broker = FakeBroker(image=image(r.ConfigChanged(4, "1", name, "5")))
+    [config] = described(broker, 4, "1", name).configs
+    assert (config.value, config.config_type, config.read_only) == (value, config_type, True)
+    assert config.is_sensitive == (value is None)
+    assert ("Without effect" in config.documentation) == (setting != "foo")
+
+
 def test_a_broker_describes_itself_and_the_cluster_but_no_other_broker() -> None:
     broker = FakeBroker(image=image(r.ConfigChanged(4, "", "log.segment.bytes", "6000000")))
     itself = {c.name: c for c in described(broker, 4, "1").configs}

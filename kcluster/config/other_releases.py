@@ -1,0 +1,98 @@
+"""What a start accepts of the broker settings of Apache Kafka 3.0 to 4.4, beyond those of 4.3.
+
+Users copy settings from guides and from other clusters, whatever their release. The names are those
+of `KafkaConfig.configDef` in each release, including the internal ones. Brokers do not get these
+settings, so DescribeConfigs does not return them, and their values are not checked.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kcluster.config.topics import NO_DEAD_LETTERS, NO_RECORD_LIMIT, NO_TIERS
+
+_WITHOUT_EFFECT: Final = {
+    "Apache Kafka 4 has no such broker setting.": """
+        auto.include.jmx.reporter broker.id.generation.enable control.plane.listener.name
+        controlled.shutdown.max.retries controlled.shutdown.retry.backoff.ms
+        inter.broker.protocol.version
+        leader.imbalance.per.broker.percentage log.message.downconversion.enable
+        log.message.format.version offsets.commit.required.acks quota.consumer.default
+        quota.producer.default reserved.broker.max.id
+        confluent.* password.encoder.*
+    """,
+    "kcluster needs no ZooKeeper.": "zookeeper.*",
+    "kcluster runs no Java virtual machine.": """
+        heap.opts* opts* jvm.performance.opts* gc.log.opts* log4j.* jmx.*
+    """,
+    "Share groups and the consumer protocol (KIP-848) are always enabled in kcluster.": """
+        group.coordinator.new.enable group.share.enable
+    """,
+    "kcluster always has eligible leader replicas (KIP-966).": "eligible.leader.replicas.enable",
+    "kcluster has no such limit for share groups.": """
+        group.share.max.groups share.fetch.max.fetch.records
+    """,
+    "This setting belongs to Apache Kafka's own code.": """
+        group.consumer.assignor.offload.enable group.share.assignor.offload.enable
+        internal.metadata.max.fetch.size.in.bytes metadata.log.segment.min.bytes
+        unstable.metadata.versions.enable
+    """,
+    "kcluster has no streams groups (KIP-1071).": """
+        group.streams.acceptable.recovery.lag group.streams.assignor.offload.enable
+        group.streams.assignors group.streams.max.warmup.replicas
+        group.streams.min.task.offset.interval.ms group.streams.num.warmup.replicas
+        group.streams.rack.aware.assignment.tags group.streams.task.offset.interval.ms
+        group.streams.topology.description.plugin.class
+    """,
+    "kcluster checks the issuer and the audience of tokens as Apache Kafka 4.3 does.": """
+        sasl.oauthbearer.allow.unverified.audience sasl.oauthbearer.allow.unverified.issuer
+    """,
+    NO_DEAD_LETTERS: """
+        errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.topic.name.prefix
+        group.share.dlq.manager.class.name
+    """,
+    NO_RECORD_LIMIT: "max.decompressed.message.bytes",
+    NO_TIERS: "log.remote.copy.lag.bytes log.remote.copy.lag.ms rlmm.config.* rsm.config.*",
+}
+"""The names for each reason. A name with * is a prefix: of a plugin, of ZooKeeper, or of variables
+with which container images configure Java."""
+
+RENAMED: Final = {
+    "delegation.token.master.key": ("delegation.token.secret.key",),
+    "log.message.timestamp.difference.max.ms": (  # KIP-937
+        "log.message.timestamp.before.max.ms",
+        "log.message.timestamp.after.max.ms",
+    ),
+}
+"""Settings of Kafka 3, each with the settings that get its value unless they are given, too."""
+
+ONCE_LOOSER: Final = frozenset({
+    "controller.quorum.append.linger.ms", "controller.quorum.election.backoff.max.ms",
+    "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
+    "controller.quorum.request.timeout.ms", "controller.quorum.retry.backoff.ms",
+    "group.coordinator.rebalance.protocols", "metadata.log.segment.bytes", "num.replica.fetchers",
+    "remote.log.manager.copier.thread.pool.size", "remote.log.manager.expiration.thread.pool.size",
+    "share.coordinator.snapshot.update.records.per.snapshot",
+})  # fmt: skip
+"""Settings without effect for which an earlier release allows values that 4.3 refuses."""
+
+_ASSIGNORS: Final = {
+    "org.apache.kafka.coordinator.group.assignor.RangeAssignor": "range",
+    "org.apache.kafka.coordinator.group.assignor.UniformAssignor": "uniform",
+}
+
+
+def why_without_effect(name: str) -> str:
+    """Why a setting that Kafka 4.3 does not have is without effect; "" if it is unknown."""
+    for reason, names in _WITHOUT_EFFECT.items():
+        for known in names.split():
+            if name.startswith(known[:-1]) if known.endswith("*") else name == known:
+                return reason
+    return ""
+
+
+def todays_value(name: str, value: str) -> str:
+    """The value in today's notation. Kafka 3 names the assignors of groups by their classes."""
+    if name != "group.consumer.assignors":
+        return value
+    return ",".join(_ASSIGNORS.get(item.strip(), item) for item in value.split(","))
