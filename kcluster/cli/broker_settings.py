@@ -1,10 +1,12 @@
-"""Checks the broker configs that `kcluster up -X` and config files set."""
+"""Checks the broker configs that `kcluster up -X` and config files set, and names the configs of
+brokers and topics that have no effect."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
 from kcluster.cli import output
+from kcluster.command_hints import is_local
 
 
 def broker_settings(given: Mapping[str, str]) -> dict[str, str]:
@@ -16,7 +18,18 @@ def broker_settings(given: Mapping[str, str]) -> dict[str, str]:
     from kcluster.supervisor_client.wording import checked_configs
 
     start = checked_configs(given)
-    for reason in dict.fromkeys(start.no_effect.values()):
-        names = [name for name, why in start.no_effect.items() if why == reason]
-        output.note(f"configs without effect: {', '.join(names)}. {reason}")
+    for note in start.notes():
+        output.note(note)
     return start.options
+
+
+def note_topic_settings(given: Mapping[str, str]) -> None:
+    """Print a note for each config without effect that a topic has got. A cluster that is given by
+    its address may be an Apache Kafka, for which nothing is printed."""
+    if not given or not is_local():
+        return
+    from kcluster.config.topics import TOPIC_SETTINGS
+
+    for name in given:
+        if name in TOPIC_SETTINGS and (reason := TOPIC_SETTINGS[name].no_effect):
+            output.note(f"configs without effect: {name}. {reason}")

@@ -8,6 +8,7 @@ from typing import Annotated, Any, NamedTuple
 import typer
 
 from kcluster.cli import cleanup, offsets, output
+from kcluster.cli.broker_settings import note_topic_settings
 from kcluster.cli.configs import print_configs
 from kcluster.cli.kafka import admin_of, any_of, refuse, refusing, where
 from kcluster.cli.options import (
@@ -82,7 +83,9 @@ def _create(
     admin: Admin, name: str, partitions: int, replicas: int, configs: dict[str, str], at: str
 ) -> CreatedTopic:
     with refusing(f"topic {name} was not created", f"kcluster topic ls{at}"):
-        return admin.create_topic(name, partitions, replicas, configs)
+        created = admin.create_topic(name, partitions, replicas, configs)
+    note_topic_settings(configs)
+    return created
 
 
 @app.command()
@@ -289,6 +292,7 @@ def _alter_configs(
         name,
     ):
         admin.alter_configs(name, pairs, removed)
+    note_topic_settings(pairs)
 
 
 @app.command()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import logging
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -88,6 +89,9 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         self._place = unclosed.caller()
         with worded_for(self._reader):
             self.schemas = None if schemas is None else checked_directory(schemas)
+            start = checked_configs(texts(config))
+            for note in start.notes():
+                logging.getLogger("kcluster.cluster").warning(note)
             up = c.Up(
                 self.name,
                 None if directory is None else str(Path(directory).expanduser().resolve()),
@@ -96,7 +100,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
                 is_any_port=port is None,
                 host=host,
                 advertise=advertise,
-                options=checked_configs(texts(config)).options,
+                options=start.options,
                 is_ephemeral=self._is_ephemeral,
                 in_memory=True,
                 timeout_ms=int(timeout * 1000),

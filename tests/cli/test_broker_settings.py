@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.cli.broker_settings import broker_settings
+from kcluster import Cluster
+from kcluster.cli.broker_settings import broker_settings, note_topic_settings
 from kcluster.errors import UsageError
 
 
@@ -26,3 +27,22 @@ def test_one_error_lists_all_configs_that_are_not_accepted() -> None:
         "KAFKA_LISTENERS=PLAINTEXT://:9092: `kcluster up --port`, `--host` and `--listen` set it.",
         "log.dirs=/data: `kcluster up --dir` sets it.",
     ]
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+def test_topic_settings_without_effect_are_named_for_a_cluster_of_kcluster(
+    is_local: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kcluster.cli.broker_settings.is_local", lambda: is_local)
+    note_topic_settings({"retention.ms": "1", "remote.copy.lag.ms": "1"})
+    note = "configs without effect: remote.copy.lag.ms. kcluster has no tiered storage.\n"
+    assert capsys.readouterr().err == (note if is_local else "")
+
+
+def test_a_python_program_is_told_of_settings_without_effect(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    with pytest.raises(UsageError):  # the mechanism ends the start before it has a process
+        Cluster(config={"group.share.enable": True}, auth="unknown")
+    [message] = caplog.messages
+    assert message.startswith("configs without effect: group.share.enable. Share groups")
