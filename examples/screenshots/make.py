@@ -1,6 +1,8 @@
 """Pictures of `kcluster top`: a real cluster under load, whose brokers are killed by its keys.
 
-    python examples/screenshots/make.py        # or: make screenshots
+    python examples/screenshots/make.py [DIRECTORY]        # or: make screenshots
+
+The pictures are written into DIRECTORY, or else next to this file.
 
 It starts a cluster of its own in a temporary directory, which is gone at the end. Run it on a quiet
 machine, because the pictures show latencies.
@@ -9,6 +11,7 @@ machine, because the pictures show latencies.
 from __future__ import annotations
 
 import asyncio
+import functools
 import itertools
 import json
 import os
@@ -25,7 +28,8 @@ from textual.pilot import Pilot
 from kcluster.tui.app import Top
 from kcluster.tui.colours import DARK
 from kcluster.tui.pages.learn import Learn
-from kcluster.tui.start import make_top
+from kcluster.tui.start import Opening
+from kcluster.tui.watch_feed import WatchFeed
 
 HERE = Path(__file__).parent
 NAME = "dev"
@@ -81,9 +85,10 @@ def _write_payments(paying: subprocess.Popen[bytes]) -> None:
 
 
 class Photographer:
-    def __init__(self, app: Top, pilot: Pilot[str]) -> None:
+    def __init__(self, app: Top, pilot: Pilot[str], directory: Path) -> None:
         self._app = app
         self._pilot = pilot
+        self._directory = directory
 
     async def press(self, *keys: str) -> None:
         await self._pilot.press(*keys)
@@ -105,13 +110,16 @@ class Photographer:
     async def take(self, name: str, width: int, height: int) -> None:
         await self._pilot.resize_terminal(width, height)
         await self._pilot.pause(1.2)  # pages fetch their data once a second
-        (HERE / f"{name}.svg").write_text(self._app.picture(), encoding="utf-8")
+        (self._directory / f"{name}.svg").write_text(self._app.picture(), encoding="utf-8")
 
 
-async def take_all(app: Top) -> None:
+async def take_all(directory: Path) -> None:
+    watch = WatchFeed(NAME)
+    watch.start()
+    app = Opening(watch, DARK).application()
     view = app.view
     async with app.run_test(size=(120, 40)) as pilot:
-        screen = Photographer(app, pilot)
+        screen = Photographer(app, pilot, directory)
         await screen.until_healthy()
         await screen.press("g")
         await screen.until(lambda: view.load.phase == "running", "the load")
@@ -141,19 +149,22 @@ async def take_lesson(app: Top, screen: Photographer) -> None:
     await screen.press("L")
     learn = app.page
     assert isinstance(learn, Learn)
+
+    def is_noticed(step: int) -> bool:
+        return learn.course.open is not None and step in learn.course.open.noticed
+
     learn.cursor = LESSON
     await screen.press("enter", "down", "enter")
     for step, keys in ((1, ["x"]), (2, ["enter", "x"])):
         await screen.wait(3)  # the lesson creates its topic
         await screen.press(*keys)
-        await screen.until(
-            lambda step=step: learn.course.open is not None and step in learn.course.open.noticed,  # type: ignore[misc]
-            f"step {step} of the lesson",
-        )
+        await screen.until(functools.partial(is_noticed, step), f"step {step} of the lesson")
     await screen.take("lesson", 110, 28)
 
 
 def main() -> None:
+    directory = Path(sys.argv[1]) if sys.argv[1:] else HERE
+    directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="kcluster-") as home:
         os.environ["KCLUSTER_HOME"] = os.environ["XDG_STATE_HOME"] = home
         # Commands are then shown without their directory.
@@ -164,7 +175,7 @@ def main() -> None:
             for topic, options in TOPICS.items():
                 subprocess.run(kcluster("topic", "create", topic, *options), check=True)
             writing += [fill("orders", 500), fill("clicks", 200), pay()]
-            asyncio.run(take_all(make_top(NAME, palette=DARK)))
+            asyncio.run(take_all(directory))
         finally:
             for each in writing:
                 each.kill()
