@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
+import signal
 import sys
 from typing import TYPE_CHECKING
 
@@ -28,6 +29,8 @@ from kcluster.supervisor_client.find import running_cluster
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
     from kcluster.registry.client import RegistryClient
+    from kcluster.tui.app import Top
+    from kcluster.tui.ending import TuiEnding
     from kcluster.tui.feeds import LoadFeed
 
 app = typer.Typer()
@@ -147,41 +150,51 @@ def show(
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
     from kcluster.tui.background import Background
+    from kcluster.tui.ending import TuiEnding
 
-    with contextlib.nullcontext() if IS_TAB else Background() as background:
-        gc.disable()  # as in `main`: these imports take longer than all others
-        from kcluster.tui.watch_feed import WatchFeed
+    with TuiEnding(is_tab=IS_TAB) as ending:
+        with contextlib.nullcontext() if IS_TAB else Background() as background:
+            gc.disable()  # as in `main`: these imports take longer than all others
+            from kcluster.tui.watch_feed import WatchFeed
 
-        watch = WatchFeed(cluster, interval_ms, external=external)
-        watch.start()  # the cluster answers while we import
-        from kcluster.tui.colours import DARK, fitting
-        from kcluster.tui.first_picture import FirstPicture
-        from kcluster.tui.start import Opening
+            watch = WatchFeed(cluster, interval_ms, external=external)
+            watch.start()  # the cluster answers while we import
+            from kcluster.tui.colours import DARK, fitting
+            from kcluster.tui.first_picture import FirstPicture
+            from kcluster.tui.start import Opening
 
-        palette = DARK if background is None else fitting(background.colour())
-        opening = Opening(
-            watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
-        )
-        with FirstPicture() as picture:
-            if first == "Overview" and not IS_TAB:
-                opening.draw(picture)
-            app = opening.application(first, is_drawn=picture.is_shown)
-        gc.freeze()
-        gc.enable()
+            palette = DARK if background is None else fitting(background.colour())
+            opening = Opening(
+                watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
+            )
+            with FirstPicture() as picture:
+                if first == "Overview" and not IS_TAB:
+                    opening.draw(picture)
+                app = opening.application(first, is_drawn=picture.is_shown, ending=ending)
+            gc.freeze()
+            gc.enable()
+        app.run(mouse=has_mouse)
+        ending.is_drawing = False
+        if ending.signal == signal.SIGINT:
+            raise KeyboardInterrupt
+        _conclude(app, ending, cluster, is_external=external is not None)
+
+
+def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -> None:
+    """Do what the user chose on leaving the screen, and say whether the cluster still runs."""
     from kcluster.tui.app import STOP_CLUSTER
 
-    choice = app.run(mouse=has_mouse)
     if app.return_code:
         raise UsageError(
             "the screen was closed by a bug in kcluster",
             "the cluster is still running",
-            f"kcluster status{_suffix(cluster) if external is None else ''}",
+            f"kcluster status{'' if is_external else _suffix(cluster)}",
         )
-    if external is not None:
+    if is_external:
         return
     if app.load_left is not None:
-        _print_verdict(app.load_left)
-    if choice == STOP_CLUSTER:
+        _print_verdict(app.load_left, ending)
+    if app.return_value == STOP_CLUSTER:
         from kcluster.cli.clusters import end
 
         output.note(f"stopping cluster {cluster}")
@@ -193,7 +206,7 @@ def show(
         )
 
 
-def _print_verdict(load: LoadFeed) -> None:
+def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
     """Wait until the load that the user started on the screen ends, and print its report.
 
     The report is that of `kcluster load`.
@@ -201,7 +214,6 @@ def _print_verdict(load: LoadFeed) -> None:
     import msgspec
 
     from kcluster.chaos.report import Report
-    from kcluster.cli.load import interrupts
     from kcluster.cli.verdict import print_report
 
     if load.is_alive():
@@ -209,16 +221,15 @@ def _print_verdict(load: LoadFeed) -> None:
             "the load is ending: it waits up to 20 s until all replicas are in sync, then reads"
             " every replica to look for lost records; Ctrl-C skips this check"
         )
-    with interrupts() as interrupted:
-        while load.is_alive() and not interrupted.is_set():
-            load.join(POLL_S)
-        if load.is_alive():
-            load.kill()
-            output.note("the load was stopped before it could check for lost records")
-        elif load.report:
-            print_report(msgspec.json.decode(load.report, type=Report))
-        else:
-            output.note(f"the load could not check for lost records: {load.problem}")
+    while load.is_alive() and not ending.signal:
+        load.join(POLL_S)
+    if load.is_alive():
+        load.kill()
+        output.note("the load was stopped before it could check for lost records")
+    elif load.report:
+        print_report(msgspec.json.decode(load.report, type=Report))
+    else:
+        output.note(f"the load could not check for lost records: {load.problem}")
 
 
 def _suffix(cluster: str) -> str:

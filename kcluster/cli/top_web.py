@@ -6,6 +6,7 @@ import asyncio
 import ipaddress
 import os
 import shlex
+import signal
 import socket
 import sys
 
@@ -21,6 +22,7 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
     """`name` stands for the cluster in the title of the page. Each tab runs the command line of
     this process again, so that all other options of `top` apply to it."""
     extras.require("web", "--web")
+    from kcluster.tui.ending import SIGNALS, Ending
     from kcluster.tui.web.server import Server
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")
@@ -43,7 +45,10 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
                 output.note(f"if they do not know the name {host}, use an IP address in its place")
             output.note("Ctrl-C stops this server, and the cluster keeps running")
 
-        asyncio.run(server.serve(listener, announce))
+        # A signal that is ignored, as under nohup, stays so.
+        numbers = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]
+        with Ending(numbers, exit_code=0) as ending:
+            asyncio.run(server.serve(listener, ending, announce))
 
 
 def listen(host: str, port: int, *, is_read_only: bool) -> socket.socket:

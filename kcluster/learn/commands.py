@@ -146,11 +146,16 @@ class Commands:
         deadline = time.monotonic() + wait_s
         for thread in self._threads:
             thread.join(max(0.0, deadline - time.monotonic()))
+        self.kill()
+        for thread in self._threads:
+            thread.join(END_S)
+
+    def kill(self) -> None:
+        """Kill all commands without waiting for them, and start no more."""
+        self._is_closed = True
         with self._lock:
             for process in self._running:
                 process.kill()
-        for thread in self._threads:
-            thread.join(END_S)
 
     def _carry_out(self, commands: Sequence[str]) -> None:
         for command in commands:

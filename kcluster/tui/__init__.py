@@ -10,6 +10,8 @@ view      the data on the screen: last snapshot, traffic, events, selected broke
 feeds     threads that run commands, and fetch the data of pages and the load; `watch_feed` has the
           one that follows the cluster
 actions   what keys do to the cluster, such as killing a broker; `keys` has the table of keys
+ending    ends the process in time after a signal, or when its terminal is gone
+outbox    writes to the terminal in a thread; the drivers `terminal` and `web.driver` use it
 web/      serves the screen to browsers, with a process for each tab
 
 brokers, matrix, event_panel and panels draw the parts of the Overview. history and load_figures

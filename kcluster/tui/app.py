@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import io
 import re
-import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -21,6 +19,7 @@ from kcluster.observe.watch import Update
 from kcluster.tui import actions, keys
 from kcluster.tui.canvas import Canvas
 from kcluster.tui.dialog import Dialog, Prompt
+from kcluster.tui.ending import TuiEnding
 from kcluster.tui.event_panel import command
 from kcluster.tui.feeds import LoadFeed, PageFeed, carry_out, text_of, work
 from kcluster.tui.frame import BROKERS_LINE, Frame
@@ -30,7 +29,7 @@ from kcluster.tui.pages import bar_of, load
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
-from kcluster.tui.terminal import DrawnTerminal
+from kcluster.tui.terminal import TerminalDriver
 from kcluster.tui.view import Done, View
 from kcluster.tui.watch_feed import WatchFeed
 from kcluster.wire.control import Stop
@@ -67,10 +66,15 @@ class Top(App[str]):
         *,
         first: str = "Overview",
         is_drawn: bool = False,
+        ending: TuiEnding | None = None,
     ) -> None:
         """`watch` has been started. `first` is the name of the page that is shown first. `is_drawn`
-        says whether `FirstPicture` is on the terminal."""
-        super().__init__(ansi_color=True, driver_class=DrawnTerminal if is_drawn else None)
+        says whether `FirstPicture` is on the terminal. Only a test has no `ending`."""
+        has_terminal = ending is not None and not ending.is_tab
+        super().__init__(ansi_color=True, driver_class=TerminalDriver if has_terminal else None)
+        self.is_drawn = is_drawn
+        self.ending = ending
+        self._kills = [] if ending is None else ending.kills
         self.title = f"kcluster top: {view.name}"
         self.view = view
         self._at_end: list[Callable[[], object]] = []
@@ -104,12 +108,13 @@ class Top(App[str]):
         if self._watch is not None:
             self._watch.on_found = lambda: self.post_message(self.Found())
             self.on_top_found()
-        if not self.is_headless:
-            loop = asyncio.get_running_loop()
-            for number in (signal.SIGTERM, signal.SIGHUP):
-                # An orderly exit restores the terminal.
-                loop.add_signal_handler(number, self.exit, LEAVE_RUNNING)
+        if self.ending is not None:
+            self.ending.listen(lambda: self.do_soon(self._end))
         self._show(self.pages)
+
+    def _end(self) -> None:
+        """End without a question. What the user has chosen already still counts."""
+        self.exit(self.return_value or LEAVE_RUNNING)
 
     def on_unmount(self) -> None:
         if self._watch is not None:
@@ -147,11 +152,16 @@ class Top(App[str]):
 
     def draw(self) -> None:
         width, height = self._canvas.size
-        if height:
+        if height and not self._is_terminal_behind():
             self._canvas.show(self._frame.draw(self.pages, self.dialog, width, height))
         if self._watch is not None and self.view.is_external:
             named = (page.watched() for page in reversed(self.pages))
             self._watch.show(next(filter(None, named), []))
+
+    def _is_terminal_behind(self) -> bool:
+        """If it is, the application draws again when the terminal has read everything."""
+        ending = self.ending
+        return ending is not None and ending.outbox.is_behind(lambda: self.do_soon(lambda: None))
 
     # --- what pages use -------------------------------------------------------------------
 
@@ -199,8 +209,9 @@ class Top(App[str]):
     def work(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
         work(function, then, lambda problem: self.view.show_note(problem, "bad"), self.do_soon)
 
-    def at_end(self, do: Callable[[], object]) -> None:
+    def at_end(self, do: Callable[[], object], kill: Callable[[], object] = lambda: None) -> None:
         self._at_end.append(do)
+        self._kills.append(kill)
 
     def may_change(self) -> bool:
         if self.view.is_read_only:
@@ -437,6 +448,7 @@ class Top(App[str]):
             lambda latest: self.do_soon(lambda: state.update(latest)),
             lambda problem: self.do_soon(lambda: state.fail(problem)),
         )
+        self._kills.append(self._load_feed.kill)
         view.other_loads.own.add(self._load_feed.pid)
         self._load_feed.start()
 

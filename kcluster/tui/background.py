@@ -54,7 +54,10 @@ class Background:
             left_s = deadline - time.monotonic()
             if left_s <= 0 or not select.select([self._terminal], [], [], left_s)[0]:
                 break
-            answer += os.read(self._terminal, 1024)
+            more = os.read(self._terminal, 1024)
+            if not more:
+                break
+            answer += more
         self._is_answered = END.search(answer) is not None
         found = COLOUR.search(answer)
         if found is None:

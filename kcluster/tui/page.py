@@ -49,8 +49,9 @@ class Host(Protocol):
         """Call `function` in a thread, and `then` with its result in the event loop. An error of
         kcluster is shown in the last line."""
 
-    def at_end(self, do: Callable[[], object]) -> None:
-        """Call `do` when the screen ends, for example to end a child process."""
+    def at_end(self, do: Callable[[], object], kill: Callable[[], object] = ...) -> None:
+        """Call `do` when the screen ends, for example to end a child process. `kill` is called
+        last, from any thread and also if there was no time for `do`. It must not wait."""
 
     def copy_to_clipboard(self, text: str) -> None:
         """Ask the terminal to put the text into the clipboard (OSC 52). Some do not do it."""

@@ -13,6 +13,7 @@ from kcluster.tui.watch_feed import WatchFeed
 if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
+    from kcluster.tui.ending import TuiEnding
     from kcluster.tui.first_picture import FirstPicture
 
 FIRST_S = 0.5
@@ -47,12 +48,14 @@ class Opening:
             self._view.update(found)
             picture.show(self._view)
 
-    def application(self, first: str = "Overview", *, is_drawn: bool = False) -> Top:
+    def application(
+        self, first: str = "Overview", *, is_drawn: bool = False, ending: TuiEnding | None = None
+    ) -> Top:
         """`first` is the name of the page that is shown first, and `is_drawn` says whether there is
         a first picture."""
         from kcluster.tui.app import Top  # noqa: PLC0415 - it imports Textual
 
-        return Top(self._view, self._watch, first=first, is_drawn=is_drawn)
+        return Top(self._view, self._watch, first=first, is_drawn=is_drawn, ending=ending)
 
 
 def make_top(cluster: str, *, is_read_only: bool = False) -> Top:

@@ -84,6 +84,8 @@ class Learn(ListPage[Read]):
         self.course = Course(read_all(self.directory or shipped()), progress.load(self._file))
         self.cursor = self.course.next_lesson()
         self._commands: Commands | None = None
+        self._earlier: list[Commands] = []
+        """The commands of earlier lessons that may still be ending."""
         self._printed: list[tuple[int, Printed]] = []
         """The last lines of commands, each with the number of the step that ran the command."""
         self._typed: tuple[int, Done | None] = (0, None)
@@ -104,7 +106,7 @@ class Learn(ListPage[Read]):
         self._groups_due_s = 0.0
         """When groups are described next."""
         self.view.companion = self
-        host.at_end(self.close)
+        host.at_end(self.close, self._kill_commands)
         if self.view.snapshot is not None:
             self.course.update(self.view.snapshot, (), 0)
 
@@ -286,6 +288,7 @@ class Learn(ListPage[Read]):
         self._is_listed, self._choice, self._part, self._noticed = False, 0, 0, ""
         self._printed.clear()
         commands = Commands(self.view.name)
+        self._earlier = [each for each in (*self._earlier, before) if each and each.is_busy]
         self._commands = commands
         self._preparing = self.course.begin(name)
         if "start-broker --all" in self._preparing:
@@ -365,6 +368,10 @@ class Learn(ListPage[Read]):
         """The screen is closed, and nobody waits for the commands of the lesson."""
         if self._commands is not None:
             self._commands.close(wait_s=1)
+
+    def _kill_commands(self) -> None:
+        for commands in filter(None, (self._commands, *self._earlier)):
+            commands.kill()
 
     # --- lines ----------------------------------------------------------------------------
 

@@ -2,43 +2,44 @@
 
 from __future__ import annotations
 
-import contextlib
-import os
+import json
 import re
-import threading
 from pathlib import Path
-from typing import Any, BinaryIO, Final, TextIO
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, TextIO
 
 from textual.drivers.web_driver import WebDriver
-from textual.messages import ExitApp
 
-END_S: Final = 5.0
-"""How long the application may take to end when the pipe from the server is closed."""
+if TYPE_CHECKING:
+    from kcluster.tui.app import Top
 
 REPORT_MOUSE: Final = re.compile(r"\x1b\[\?10(00|03|06|15)h")
 """xterm's control sequences that turn on reports of the mouse."""
 
 
 class TabDriver(WebDriver):
-    """Ends the application when standard input is closed, and therefore also when the server is
-    killed."""
+    """Writes through the `Outbox`, because a browser may stop reading. `tab.py` describes the
+    packets."""
 
-    def run_input_thread(self) -> None:
-        super().run_input_thread()
-        if not self.exit_event.is_set():
-            self._app.post_message(ExitApp())
-            at_the_latest = threading.Timer(END_S, os._exit, [1])
-            at_the_latest.daemon = True
-            at_the_latest.start()
+    def __init__(self, app: Top, *, mouse: bool = True, **options: Any) -> None:
+        super().__init__(app, mouse=mouse, **options)
+        assert app.ending is not None
+        self._outbox = app.ending.outbox
+        self._has_mouse = mouse
 
     def write(self, data: str) -> None:
-        if self._mouse or not REPORT_MOUSE.fullmatch(data):  # WebDriver ignores --no-mouse
-            with contextlib.suppress(BrokenPipeError):
-                super().write(data)
+        if self._has_mouse or not REPORT_MOUSE.fullmatch(data):  # WebDriver ignores --no-mouse
+            self._write_packet(b"D", data)
 
     def write_meta(self, data: dict[str, object]) -> None:
-        with contextlib.suppress(BrokenPipeError):
-            super().write_meta(data)
+        self._write_packet(b"M", json.dumps(data))
+
+    def _write_packet(self, kind: bytes, text: str) -> None:
+        content = text.encode(errors="replace")
+        self._outbox.write(kind + len(content).to_bytes(4) + content)
+
+    def close(self) -> None:
+        super().close()
+        self._outbox.drain()
 
     def deliver_binary(self, binary: BinaryIO | TextIO, *, save_path: Path, **_: Any) -> None:
         """Send a whole text file over the WebSocket. So no server keeps it, and it has no address

@@ -18,7 +18,6 @@ import html
 import ipaddress
 import re
 import secrets
-import signal
 import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from importlib import resources
@@ -28,6 +27,7 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from kcluster.tui.ending import Ending
 from kcluster.tui.web import tab
 
 TABS_MAX: Final = 8
@@ -76,15 +76,16 @@ class Server:
         self._processes = asyncio.Semaphore(TABS_MAX)
         """A process ends a little later than its WebSocket, and the next one waits for that."""
 
-    async def serve(self, listener: socket.socket, on_ready: Callable[[], object]) -> None:
-        """Serve until SIGINT, SIGTERM or SIGHUP arrives, and then end all tabs."""
-        ending = asyncio.Event()
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
-                asyncio.get_running_loop().add_signal_handler(number, ending.set)
+    async def serve(
+        self, listener: socket.socket, ending: Ending, on_ready: Callable[[], object]
+    ) -> None:
+        """Serve until `ending` has a signal, and then end all tabs. If that takes too long, this
+        process is ended, and the processes of the tabs notice the end of their input."""
+        loop, is_asked = asyncio.get_running_loop(), asyncio.Event()
+        ending.listen(lambda: loop.call_soon_threadsafe(is_asked.set))
         async with self.serving(listener):
             on_ready()
-            await ending.wait()
+            await is_asked.wait()
 
     @contextlib.asynccontextmanager
     async def serving(self, listener: socket.socket) -> AsyncIterator[None]:

@@ -93,7 +93,8 @@ class Tab:
             await self._pass_screen(process.stdout)
         text = await _last_text(process.stdout) + await errors
         if await process.wait() != 0:
-            sys.stderr.write(text)
+            with contextlib.suppress(OSError):  # the terminal of the server may be gone
+                sys.stderr.write(text)
             if self._is_read_only:  # a traceback shows variables, which may hold a password
                 text = "The terminal in which kcluster top --web runs says why."
         await self._send(["ended", text])

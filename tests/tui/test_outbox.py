@@ -1,0 +1,67 @@
+"""The output of the TUI, with a pipe in place of the terminal."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Iterator
+from typing import BinaryIO
+
+import pytest
+
+from kcluster.tui import outbox
+from kcluster.tui.outbox import Outbox
+
+MUCH = bytes(range(256)) * 1024
+"""More than a pipe holds."""
+
+Pipe = tuple[Outbox, BinaryIO]
+
+
+@pytest.fixture(params=[True, False], ids=["blocking", "non-blocking"])
+def pipe(request: pytest.FixtureRequest) -> Iterator[Pipe]:
+    reader, writer = os.pipe()
+    os.set_blocking(writer, request.param)
+    box = Outbox(writer)
+    with os.fdopen(reader, "rb") as terminal:
+        yield box, terminal
+    box.close()
+    box.drain()
+    os.close(writer)
+
+
+def test_a_terminal_that_reads_again_gets_everything_and_then_a_new_picture(pipe: Pipe) -> None:
+    box, terminal = pipe
+    is_empty = threading.Event()
+    assert not box.is_behind(is_empty.set)
+    box.write(MUCH)
+    assert box.is_behind(is_empty.set) and not is_empty.is_set()
+    assert terminal.read(len(MUCH)) == MUCH
+    is_empty.wait()
+
+
+def test_a_write_waits_above_the_bound_until_the_terminal_is_gone(
+    pipe: Pipe, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    box, terminal = pipe
+    monkeypatch.setattr(outbox, "UNWRITTEN_BYTES_MAX", 1024)
+    box.write(MUCH)
+    writing = threading.Thread(target=box.write, args=(b"more",))
+    writing.start()
+    writing.join(0.02)
+    assert writing.is_alive()
+    terminal.close()
+    writing.join()
+    box.drain()
+
+
+def test_the_last_bytes_replace_what_is_unwritten(pipe: Pipe) -> None:
+    box, terminal = pipe
+    box.write(MUCH)
+    box.close(b"last")
+    box.write(b"late")
+    seen = b""
+    while not seen.endswith(b"last"):
+        seen += os.read(terminal.fileno(), len(MUCH))
+    assert len(seen) < len(MUCH)
+    box.drain()
