@@ -12,6 +12,7 @@ from kcluster import command_hints, interpreter
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import flag, option
+from kcluster.cli.signal_handlers import following
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, counted
 from kcluster.supervisor_client.find import connect
@@ -61,7 +62,8 @@ def learn(
         from kcluster.cli.lesson import carry_out
 
         name = _usable(cluster)
-        carry_out(name, found)
+        with following(has_children=True):
+            carry_out(name, found)
         output.note(f"cluster {name} is still running; to stop it: kcluster down")
         return
     problem = no_screen_because()

@@ -1,11 +1,31 @@
-"""Commands use this module to handle signals for a limited time."""
+"""Commands use this module to handle signals for a limited time.
+
+A command that handles a signal usually prints something before it ends. Its terminal may have
+stopped reading, as after a dropped ssh connection, and the command would then never end. So after
+a signal that asks for the end, this module gives up a terminal that does not read.
+"""
 
 from __future__ import annotations
 
+import _thread
+import os
+import select
 import signal
+import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType
+from typing import Final
+
+ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+STUCK_S: Final = 1.0
+"""After a signal, a terminal is given up when it has taken no output for so long."""
+POLL_S: Final = 0.2
+
+WAKE: Final = signal.SIGURG
+"""This signal interrupts a write. It does nothing else, also when it has no handler."""
 
 
 @contextmanager
@@ -13,9 +33,93 @@ def handling(
     numbers: Iterable[int], handler: Callable[[int, FrameType | None], None]
 ) -> Iterator[None]:
     """In the block, `handler` receives these signals. After it, the previous handlers do."""
-    before = {number: signal.signal(number, handler) for number in numbers}
+    terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
+
+    def receive(number: int, frame: FrameType | None) -> None:
+        if number in ENDING and terminals:
+            _stop_waiting_for(terminals.copy())
+            terminals.clear()
+        handler(number, frame)
+
+    before = {number: signal.signal(number, receive) for number in numbers}
     try:
         yield
     finally:
         for number, previous in before.items():
             signal.signal(number, previous)
+
+
+@contextmanager
+def following(*, has_children: bool = False) -> Iterator[None]:
+    """Run a command that prints until it is ended. It can also be a decorator.
+
+    If standard output is a terminal, the command ends when that is gone. A signal that ends it
+    first raises KeyboardInterrupt, so that the command can restore the terminal. With
+    `has_children`, signals also do that without a terminal, so that it can end its child processes.
+    """
+    is_terminal = os.isatty(1)
+    if threading.current_thread() is not threading.main_thread() or not (
+        is_terminal or has_children
+    ):
+        yield
+        return
+    received: list[int] = []
+    is_left = threading.Event()
+
+    def interrupt(number: int, _: object) -> None:
+        # A terminal that is closed may cause two signals, which must not interrupt the cleanup.
+        received.append(number)
+        if number == signal.SIGINT or len(received) == 1:
+            raise KeyboardInterrupt
+
+    def end_without_terminal() -> None:
+        while not is_left.wait(POLL_S):
+            if not os.isatty(1):
+                if not received:
+                    _signal_main_thread(signal.SIGTERM)
+                return
+
+    numbers = [number for number in ENDING if signal.getsignal(number) is not signal.SIG_IGN]
+    try:
+        with handling(numbers, interrupt):
+            if is_terminal:
+                threading.Thread(target=end_without_terminal, name="terminal", daemon=True).start()
+            yield
+    finally:
+        is_left.set()
+        if received and received[0] != signal.SIGINT:
+            signal.raise_signal(received[0])
+
+
+def _stop_waiting_for(terminals: list[int]) -> None:
+    """Give up those of these descriptors whose terminal is gone, and later those that are stuck."""
+    signal.signal(WAKE, lambda *_: None)
+    for descriptor in terminals:
+        if os.isatty(descriptor):
+            # A handler cannot use `threading`, whose locks the interrupted code may hold.
+            _thread.start_new_thread(_give_up_when_stuck, (descriptor,))
+        else:
+            _give_up(descriptor)
+
+
+def _give_up_when_stuck(descriptor: int) -> None:
+    while os.isatty(descriptor) and select.select([], [descriptor], [], STUCK_S)[1]:
+        time.sleep(POLL_S)
+    _give_up(descriptor)
+    _signal_main_thread(WAKE)  # Python repeats the interrupted write, with the new file
+
+
+def _give_up(descriptor: int) -> None:
+    """From now on notes are dropped. Results raise BrokenPipeError, as after `| head`, so that no
+    command commits a record that nobody has got."""
+    if descriptor == 1:
+        reader, writer = os.pipe()
+        os.close(reader)
+    else:
+        writer = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(writer, descriptor)
+    os.close(writer)
+
+
+def _signal_main_thread(number: int) -> None:
+    signal.pthread_kill(threading.main_thread().ident or 0, number)

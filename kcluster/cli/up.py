@@ -7,8 +7,10 @@ would take CPU time from the supervisor, which starts at the same time.
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import json
+import os
 import signal
 import sys
 import threading
@@ -29,6 +31,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.recovery import RecoveryLine
+from kcluster.cli.signal_handlers import handling
 from kcluster.cli.start_options import (
     FIRST_ID_MAX,
     Acls,
@@ -47,7 +50,7 @@ from kcluster.cli.start_options import (
     sign_in,
 )
 from kcluster.cli.top import no_screen_because, show
-from kcluster.errors import UsageError
+from kcluster.errors import EXIT_INTERRUPTED, UsageError
 from kcluster.model import COORDINATOR, REGISTRY
 from kcluster.processes.launch import Launch
 
@@ -202,7 +205,7 @@ def up(
     }
     starting = _Up(request, topics, has_screen=has_screen, metrics_port=metrics, schemas=schemas)
     code = starting.run(ahead.take())
-    if has_screen and not code and not starting.is_stopped:
+    if has_screen and not code:
         show(cluster, registry=login.registry(cluster, None, None))
     return code
 
@@ -232,50 +235,61 @@ class _Up:
         decides on leaving the screen whether to stop it."""
         self._recovery = RecoveryLine()
         self._interrupts = 0
+        self._passed_on = 0
+        """How many of the interrupts the supervisor was told."""
+        self._is_starting = False
+        """Whether the supervisor has started a server, and therefore handles signals."""
         self._is_up = False
         self._launch: Launch | None = None
 
     def run(self, launch: Launch) -> int:
         self._launch = launch
-        before = {
-            number: signal.signal(number, self._interrupted)
-            for number in (signal.SIGINT, signal.SIGTERM)
-        }
-        launch.write(json.dumps(self._request).encode())
-        if self._has_screen:
-            # The screen's code is imported while the brokers start.
-            threading.Thread(target=importlib.import_module, args=(SCREEN,), daemon=True).start()
+        with handling((signal.SIGINT, signal.SIGTERM), self._interrupted):
+            launch.write(json.dumps(self._request).encode())
+            if self._has_screen:
+                # The screen's code is imported while the brokers start.
+                threading.Thread(
+                    target=importlib.import_module, args=(SCREEN,), daemon=True
+                ).start()
+            running = self._follow(launch)
+            if running is None:
+                return self._conclude(launch)
+        return EXIT_INTERRUPTED if self._interrupts else self._attach(running)
+
+    def _follow(self, launch: Launch) -> dict[str, Any] | None:
+        """Print the lines of the supervisor. Returns the line that says that the cluster is
+        running already, if it comes."""
         for text in launch.lines():
-            line = json.loads(text)
+            line: dict[str, Any] = json.loads(text)
             match line["type"]:
                 case "Progress":
+                    if line["event"] != "waiting" and not self._is_starting:
+                        self._is_starting = True
+                        self._pass_on_interrupts()
                     self._progress(line)
                 case "Refused":
                     launch.wait()
                     raise UsageError(line["what"], line["why"], line["hint"], line["exit_code"])
                 case "Running":
                     launch.wait()
-                    return self._attach(line)
-        if self._request["is_detached"] and self._is_up:
+                    return line
+        return None
+
+    def _conclude(self, launch: Launch) -> int:
+        is_detached = self._request["is_detached"]
+        if is_detached and self._is_up and not self._interrupts:
             launch.close()
-            for number, handler in before.items():
-                signal.signal(number, handler)
             return self._exit_code
         code = launch.wait()
-        if self._is_up and code == 0:
+        if self._is_up and code == 0 and not is_detached:
             return self._exit_code
         if self._interrupts:
-            return 130
+            return EXIT_INTERRUPTED
         raise UsageError(
             "the supervisor ended before the cluster was up",
             f"its exit code was {code}",
             f"kcluster logs supervisor -c {self._name}",
         )
-
-    @property
-    def is_stopped(self) -> bool:
-        """Whether Ctrl-C or SIGTERM stopped the cluster while it started."""
-        return bool(self._interrupts)
 
     def _progress(self, line: dict[str, Any]) -> None:
         match line["event"]:
@@ -366,12 +380,23 @@ class _Up:
 
     def _interrupted(self, number: int, frame: object) -> None:
         """Signal handler: the first signal stops the cluster cleanly, the second one kills it."""
-        assert self._launch is not None
         self._interrupts += 1
+        self._pass_on_interrupts()  # first, because the terminal may not take the note
         if self._interrupts == 1:
-            if sys.stderr.isatty():
-                sys.stderr.write("\n")
-            output.note("stopping the cluster; press Ctrl-C again to kill it")
-            self._launch.write(b"stop")
-        else:
-            self._launch.write(b"kill")
+            # The signal may have interrupted another note, which Python reports as RuntimeError.
+            with contextlib.suppress(OSError, RuntimeError):
+                if sys.stderr.isatty():
+                    sys.stderr.write("\n")
+                output.note("stopping the cluster; press Ctrl-C again to kill it")
+
+    def _pass_on_interrupts(self) -> None:
+        """The supervisor of a cluster in the background reads no lines, so it gets a signal."""
+        assert self._launch is not None
+        is_detached = self._request["is_detached"]
+        while self._passed_on < self._interrupts and (self._is_starting or not is_detached):
+            self._passed_on += 1
+            if is_detached:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(self._launch.pid, signal.SIGTERM)
+            else:
+                self._launch.write(b"stop" if self._passed_on == 1 else b"kill")
