@@ -49,7 +49,9 @@ def line(text: str) -> None:
 
 def raw(content: bytes) -> None:
     """Write bytes of the command's result unchanged."""
-    sys.stdout.buffer.write(content)
+    # With PYTHONUNBUFFERED, a write that a signal interrupts takes only a part.
+    while content:
+        content = content[sys.stdout.buffer.write(content) :]
     sys.stdout.buffer.flush()
 
 
