@@ -23,6 +23,7 @@ from kcluster.cli.reading import (
     Reading,
     signals,
 )
+from kcluster.cli.signal_handlers import following
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.consumer import Consumed
@@ -172,7 +173,7 @@ def consume(
         topics, position, at, write, count, rate, exits_at_end=exit_at_end,
         isolation=isolation_level, grep=grep,
     )  # fmt: skip
-    with records.reach(cluster, bootstrap) as transport:
+    with following(), records.reach(cluster, bootstrap) as transport:
         try:
             if share is not None:
                 consume_share.prepare(reading, share, cluster, bootstrap, has_start=bool(start))

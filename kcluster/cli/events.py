@@ -15,6 +15,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, process_ids
 from kcluster.cli.parameters import argument, flag, option
+from kcluster.cli.signal_handlers import following
 from kcluster.errors import UsageError
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
@@ -55,6 +56,7 @@ class Filter(NamedTuple):
 
 
 @app.command()
+@following()
 def events(
     what: str | None = argument(
         "[TOPIC[-PARTITION]]", "Only events of this topic or partition.", default=None

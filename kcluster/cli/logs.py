@@ -10,6 +10,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import argument, flag, option
+from kcluster.cli.signal_handlers import following
 from kcluster.errors import UsageError
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
@@ -22,6 +23,7 @@ TAIL_BYTES = 4 << 20
 
 
 @app.command()
+@following()
 def logs(
     who: list[str] | None = argument(
         "[ID|coordinator|supervisor|registry]...",

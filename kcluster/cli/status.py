@@ -21,6 +21,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
+from kcluster.cli.signal_handlers import following
 from kcluster.command_hints import typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
 from kcluster.model import NO_LEADER, address_text, counted, printable, time_text
@@ -79,7 +80,8 @@ def status(
     timeout_s = None if timeout is None else milliseconds(timeout) / 1000
     cluster, external = login.external(cluster, bootstrap, login.new_name(save, save_read_only))
     if watch:
-        _watch(cluster, external, output_format)
+        with following():
+            _watch(cluster, external, output_format)
     with _asking(cluster, external) as ask:
         asked_s = time.monotonic()
         found = ask()
