@@ -67,9 +67,9 @@ def following(*, has_children: bool = False) -> Iterator[None]:
     is_left = threading.Event()
 
     def interrupt(number: int, _: object) -> None:
-        # A terminal that is closed may cause two signals, which must not interrupt the cleanup.
+        # A terminal that is closed may cause a second SIGHUP, which must not interrupt the cleanup.
         received.append(number)
-        if number == signal.SIGINT or len(received) == 1:
+        if number != signal.SIGHUP or len(received) == 1:
             raise KeyboardInterrupt
 
     def end_without_terminal() -> None:
