@@ -216,7 +216,7 @@ def test_the_commands_of_a_lesson_end_with_the_course(
     course = start(*words, XDG_STATE_HOME=str(tmp_path))
     course.until_seen(b"guess" if is_text else b"0 of 1 done")
     course.press(b"1\n" if is_text else b"\r\r")
-    consumer = course.until_child("consume", keys=b"\n" if is_text else b"x")
+    consumer = course.until_child("consume", keys=b"x\n" if is_text else b"x")
     consumer.suspend()
     course.stall()
     course.process.terminate()
