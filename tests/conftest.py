@@ -8,6 +8,8 @@ A shell starts what it runs in the background with SIGINT ignored, and children 
 
 from __future__ import annotations
 
+import contextlib
+import gc
 import os
 import signal
 import sys
@@ -48,3 +50,30 @@ def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         patch.setenv("KCLUSTER_HOME", str(home))
         patch.setenv("XDG_CONFIG_HOME", str(home / "config"))
         yield home
+
+
+@pytest.fixture(autouse=True)
+def _clients_of_librdkafka_end_with_their_test() -> Iterator[None]:
+    """A producer or an admin client of confluent-kafka ends when it is freed. The traceback of an
+    expected error keeps it until a collection, and meanwhile it would dial later clusters."""
+    yield
+    if _librdkafka_clients():
+        gc.collect()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _no_client_of_librdkafka_is_left() -> None:
+    if _librdkafka_clients():
+        gc.collect()  # pytest has kept the fixtures of the last test during its teardown.
+    assert not _librdkafka_clients(), "the tests of an earlier file have left such a client open"
+
+
+def _librdkafka_clients() -> int:
+    """Each client has one thread of this name. Only Linux shows the names."""
+    if "confluent_kafka" not in sys.modules:
+        return 0
+    count = 0
+    for file in Path("/proc/self/task").glob("*/comm"):
+        with contextlib.suppress(OSError):  # The thread has just ended.
+            count += file.read_text() == "rdk:main\n"
+    return count

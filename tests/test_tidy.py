@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 import subprocess
+import tomllib
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -32,7 +33,7 @@ KNOW_EACH_OTHER = {
 UNSORTED = ("kcluster.world.",)
 """Packages in which further modules import each other."""
 
-PURE = ("core", "wire", "check", "model.py", "config.py", "limits.py", "errors.py")
+PURE = ("core", "wire", "check", "model.py", "config", "limits.py", "errors.py")
 IMPURE_MODULES = {
     "os", "socket", "time", "asyncio", "threading", "zmq", "selectors", "subprocess", "uuid",
     "datetime", "secrets", "pathlib", "tempfile", "signal",
@@ -65,6 +66,7 @@ def sources(*rooms: str) -> list[Path]:
     found: list[Path] = []
     for room in rooms or ("",):
         path = ROOT / "kcluster" / room
+        assert path.exists(), f"{name(path)} is gone, so nothing would be checked there"
         found += [path] if path.is_file() else sorted(path.rglob("*.py"))
     return found
 
@@ -153,6 +155,25 @@ def test_nothing_installs_a_strangers_package() -> None:
         if BY_NAME.search(line)
     ]
     assert not found
+
+
+def test_each_target_and_script_that_the_docs_name_is_run_by_a_test_or_type_checked() -> None:
+    makefile = (ROOT / "Makefile").read_text()
+    docs = "".join(path.read_text() for path in (ROOT / "README.md", *ROOT.glob("docs/*.md")))
+    targets = set(re.findall(r"(?:^|`)make ([a-z-]+)", docs, re.MULTILINE))
+    assert targets >= {"up", "screenshots"}
+    assert targets <= set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
+
+    mypy = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["mypy"]
+    checked = tuple(each.replace(".", "/") for each in mypy["packages"] + mypy["modules"])
+    modules = re.findall(r"-m ((?:kcluster|tests)\.[a-z_.]+\b)", makefile + docs)
+    paths = {each.replace(".", "/") for each in modules}
+    assert paths and all(each.startswith(checked) for each in paths)
+    assert all((ROOT / each).exists() or (ROOT / f"{each}.py").exists() for each in paths)
+
+    tests = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    for script in ROOT.glob("examples/*/*.py"):
+        assert name(script).startswith(checked) or f'"{script.parent.name}"' in tests, script
 
 
 def test_no_test_sleeps_to_wait() -> None:

@@ -32,7 +32,9 @@ async def add_up(where: dict[str, Any], count: int) -> dict[str, int]:
         while count:
             for record in await consumer.poll(limit=count):
                 customer = (record.key or b"").decode()
-                totals[customer] = totals.get(customer, 0) + json.loads(record.value)["amount"]
+                totals[customer] = (
+                    totals.get(customer, 0) + json.loads(record.value or "null")["amount"]
+                )
                 count -= 1
     return totals
 

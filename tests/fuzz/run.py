@@ -61,7 +61,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
         def instrumented(self: Source, signature: str, name: str) -> Any:
             return atheris.instrument_func(plain(self, signature, name))
 
-        Source.function = instrumented  # type: ignore[method-assign]
+        Source.function = instrumented  # type: ignore[method-assign, assignment]
         from kcluster.wire.message import warm
         from tests.fuzz.targets import INPUT_BYTES, TARGETS, run_target
         from tests.wire.samples import classes_and_versions

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -44,8 +45,10 @@ TEN_S = 10.0
 
 
 @pytest.fixture
-def admin(cluster: LiveCluster) -> AdminClient:
-    return AdminClient({"bootstrap.servers": cluster.bootstrap})
+def admin(cluster: LiveCluster) -> Iterator[AdminClient]:
+    """The client has no `close`. pytest keeps only a proxy, so the client ends with the test."""
+    client = AdminClient({"bootstrap.servers": cluster.bootstrap})
+    yield weakref.proxy(client)
 
 
 @pytest.fixture

@@ -19,13 +19,15 @@ import random
 import statistics
 import sys
 import time
+from dataclasses import replace
 from typing import Any
 
 import psutil
 
 from kcluster.bench import topic as topics
 from kcluster.bench.connection import Connection, connect_any
-from kcluster.bench.produce import Connections, Load, Round, build
+from kcluster.bench.produce import Connections, Load, Round
+from kcluster.client import Producer
 from kcluster.client.connect import parse_bootstrap
 from kcluster.wire.messages.incremental_alter_configs import (
     AlterableConfig,
@@ -33,7 +35,6 @@ from kcluster.wire.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
-from kcluster.wire.records import Record, build_batch
 from tests.measure.clusters import parse, reach
 from tests.processes.conftest import wait_until
 
@@ -50,7 +51,6 @@ COMPACTED_CONFIGS = {
 SOON_MS = 100
 """How often brokers look for something to compact."""
 KEYS = 400_000
-RECORDS_IN_BATCH = 2000
 VALUE_BYTES = 100
 WARM_UP_S = 3.0
 REST_S = 1.5
@@ -67,18 +67,12 @@ def compactors() -> int:
     )
 
 
-def keyed_batches(size: int) -> list[bytearray]:
-    """About `size` bytes of them."""
+def fill(bootstrap: str, size: int) -> None:
+    """Write about `size` bytes of keyed records."""
     chance = random.Random(1)
-    now_ms = int(time.time() * 1000)
-    batches: list[bytearray] = []
-    while sum(map(len, batches)) < size:
-        records = [
-            Record(chance.randbytes(VALUE_BYTES), b"%d" % chance.randrange(KEYS), timestamp=now_ms)
-            for _ in range(RECORDS_IN_BATCH)
-        ]
-        batches.append(build_batch(records))
-    return batches
+    with Producer(bootstrap) as producer:
+        for _ in range(size // VALUE_BYTES):
+            producer.send(COMPACTED, chance.randbytes(VALUE_BYTES), b"%d" % chance.randrange(KEYS))
 
 
 def set_lag(connection: Connection, lag_ms: int) -> None:
@@ -96,19 +90,14 @@ def measure(bootstrap: str, options: argparse.Namespace) -> dict[str, Any]:
     connection = connect_any(parse_bootstrap(bootstrap))
     topics.create(connection, MEASURED, 1, REPLICAS, {})
     topics.create(connection, COMPACTED, 1, REPLICAS, COMPACTED_CONFIGS)
-    keyed = keyed_batches(options.mb << 20)
-    filling = Connections(Load(), COMPACTED, topics.leaders(connection, COMPACTED, 1), keyed)
-    batches, count = build(PRODUCER)
-    producing = Connections(PRODUCER, MEASURED, topics.leaders(connection, MEASURED, 1), batches)
-
-    def produce(seconds: float) -> Round:
-        return producing.run(seconds, sys.maxsize, count)
-
+    load = replace(PRODUCER, round_bytes=sys.maxsize)
+    producing = Connections(load, MEASURED, topics.leaders(connection, MEASURED, 1))
+    produce = producing.run
     produce(WARM_UP_S)
     quiet: list[Round] = []
     beside: list[Round] = []
     for _ in range(options.rounds):
-        filling.run(DEADLINE_S, sum(map(len, keyed)), RECORDS_IN_BATCH)
+        fill(bootstrap, options.mb << 20)
         os.sync()
         time.sleep(REST_S)
         quiet.append(produce(options.seconds))
@@ -118,7 +107,6 @@ def measure(bootstrap: str, options: argparse.Namespace) -> dict[str, Any]:
         assert compactors() > 0, "all was compacted before the end: give it more --mb"
         set_lag(connection, NEVER_MS)
         wait_until(lambda: compactors() == 0, "the end of compaction", DEADLINE_S)
-    filling.close()
     producing.close()
     connection.close()
     return {"schema": 1, "quiet": said(quiet), "compacting": said(beside)}

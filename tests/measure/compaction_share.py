@@ -50,7 +50,7 @@ def carry_out(disk: RealDisk, log: PartitionLog, turn: Turn) -> None:
         if isinstance(operation, Append):
             operation.owner.written(turn, operation)
         elif isinstance(operation, Sync):
-            log.synced(Synced(operation.path, operation.token))
+            log.syncs.ended(Synced(operation.path, operation.token))
 
 
 def write_job(root: str, records: int) -> None:

@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import Any
 
 from kcluster.client import Admin, Consumer, Producer
 from tests.java import tools
@@ -25,6 +26,8 @@ def read_slowly(client: str, bootstrap: str, topic: str, group: str, seconds: st
     """Prints the seconds until the first record, those that `close` takes, and what Linux says
     about this process."""
     began = time.monotonic()
+    consumer: Any
+    arguments: tuple[float, ...]
     if client == "kcluster":
         consumer = Consumer(bootstrap, topic, group=group)
         arguments = (100, 1)

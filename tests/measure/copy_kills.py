@@ -131,7 +131,7 @@ def content(bootstrap: str, isolation: str) -> dict[str, Any]:
                 hashes[tp].update(repr(fields).encode() + (value or b""))
                 counts[tp][-1] += 1
                 for index, offset in enumerate(committed[tp]):
-                    counts[tp][index] += one.offset() < offset
+                    counts[tp][index] += (one.offset() or 0) < offset
     return {str(tp): [*counts[tp], hashes[tp].hexdigest()] for tp in committed}
 
 

@@ -55,7 +55,7 @@ def offsets(bootstrap: str, wait: Wait) -> Iterable[object]:
         for share in (0.6, 0.6):
             wait("offsets", share)
             yield {str(tp): offset for tp, offset in admin.committed("billing").items()}
-        yield [group.id for group in admin.groups()]
+        yield [group.group for group in admin.groups()]
 
 
 def transaction(bootstrap: str, wait: Wait, timeout_s: int) -> Iterable[object]:

@@ -57,7 +57,8 @@ class Registry:
 
     def ask(self, method: str, path: str, body: object = None) -> tuple[int, Any]:
         """The status is 0 if the connection broke."""
-        connection = http.client.HTTPConnection(*self._listener.getsockname(), timeout=30)
+        host, port = self._listener.getsockname()
+        connection = http.client.HTTPConnection(host, port, timeout=30)
         try:
             connection.request(method, path, None if body is None else json.dumps(body))
             response = connection.getresponse()
@@ -93,7 +94,7 @@ def subjects(cluster: Cluster, count: int) -> dict[str, object]:
         registry.ask("GET", "/")
         found = {"subjects": count, "load_ms": registry.timed_ms("GET", "/config")}
         assert len(registry.ask("GET", "/subjects")[1]) == count
-        requests = {
+        requests: dict[str, Any] = {
             "list_ms": lambda _: ("GET", "/subjects"),
             "by_id_ms": lambda at: ("GET", f"/schemas/ids/{at + 1}"),
             "register_ms": lambda at: ("POST", f"/subjects/n{at}/versions", {"schema": text_of(0)}),
@@ -150,7 +151,9 @@ def kills(cluster: Cluster, seconds: float, seed: int) -> dict[str, object]:
             (each["subject"], each["id"], each["schema"])
             for each in registry.ask("GET", "/schemas")[1]
         }
-        return {**dict(sorted(counts.items())), "confirmed": len(confirmed)} | {
+        return {
+            **dict(sorted(counts.items())),
+            "confirmed": len(confirmed),
             "stored": len(stored),
             "confirmed_but_missing": len(set(confirmed) - stored),
             **_given_twice(cluster),

@@ -15,6 +15,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
+from typing import Any
 
 from kcluster.client import Admin, Producer
 from tests.measure.client_rate import TIMEOUT_S, cluster, has_leaders
@@ -28,7 +29,7 @@ Commit = Callable[[int], None]
 
 
 @contextmanager
-def ours(topic: str, **where: str) -> Iterator[Commit]:
+def ours(topic: str, **where: Any) -> Iterator[Commit]:
     with Producer(**where, transactional_id=f"rate-{time.time_ns()}") as producer:
 
         def commit(records: int) -> None:
