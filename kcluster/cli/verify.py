@@ -82,7 +82,7 @@ def _target(name: str) -> Cluster:
                 id: report.replicas for id, report in ask_broker_reports(servers, states).items()
             }
 
-        return checking.Cluster(name, directory, brokers, image, replica_states)
+        return checking.Cluster(name, directory, brokers, image, replica_states, known.options)
     try:
         image = checking.read_metadata(directory / "coordinator")
     except CorruptLogError as error:
@@ -90,7 +90,7 @@ def _target(name: str) -> Cluster:
             "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
             EXIT_CHECK_FAILED,
         ) from error  # fmt: skip
-    return checking.Cluster(name, directory, brokers, image)
+    return checking.Cluster(name, directory, brokers, image, options=known.options)
 
 
 def _with_bar(work: Callable[[Any], Report]) -> Report:

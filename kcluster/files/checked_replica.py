@@ -96,11 +96,25 @@ class CheckedReplica(msgspec.Struct):
     end: int = -1
     """Log end offset that the running broker has reported (exclusive). -1 if the broker is stopped,
     and the files are checked to their end."""
+    start: int = 0
+    """Log start offset, as its broker has reported or checkpointed it. The files may still have
+    records below it."""
     found: list[Damage] = []
     notes: list[str] = []
     segments: int = 0
     size: int = 0
     """Number of checked bytes."""
+    checked_end: int = 0
+    """The offset after the last valid batch, or the base offset of an empty last segment."""
+    was_compacted: bool = False
+    """Whether compaction has rewritten one of the checked batches."""
+
+    def unchecked(self) -> CheckedReplica:
+        """A copy for reading the log again, so that nothing is counted or reported twice."""
+        return CheckedReplica(
+            self.tp, self.broker, self.data_dir, self.name, self.topic_id, self.is_in_sync,
+            self.end, self.start,
+        )  # fmt: skip
 
     @property
     def is_running(self) -> bool:

@@ -4,7 +4,8 @@
                         `verify_log`)
     in-sync replicas    must be identical below the high watermark. Replicas of a compacted topic
                         are compared record by record, because each broker compacts its own log
-                        (see `verify_compacted`).
+                        (see `verify_compacted`). So are those of a topic that was compacted before
+                        its settings changed.
     coordinator         its metadata log and snapshots
 
 On a running cluster, each log is checked up to the end that its broker has reported at the start,
@@ -20,8 +21,9 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from kcluster.config.settings import Settings
 from kcluster.core.log import checkpoints
-from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage, TopicImage
+from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Turn
@@ -35,6 +37,8 @@ from kcluster.wire.monitoring import ReplicaState
 T = TypeVar("T")
 ReplicaStates = dict[int, dict[tuple[str, int], ReplicaState]]
 """What the brokers report, as {broker: {(topic, partition): state}}."""
+Checkpoints = dict[tuple[int, str], dict[TopicPartition, int]]
+"""The offsets in the checkpoint files, by broker and name of the file."""
 
 SCHEMA: Final = 1
 
@@ -68,6 +72,14 @@ class Cluster(msgspec.Struct):
     image: ClusterImage
     replica_states: Callable[[], ReplicaStates] | None = None
     """Asks all brokers for the states of all their replicas. None if the cluster is stopped."""
+    options: dict[str, str] = {}
+    """The settings with which the brokers were started."""
+
+    def is_compacted(self, topic: str, broker: int) -> bool:
+        """Whether this broker compacts the topic, by a setting of the topic or by its default."""
+        settings, overrides = Settings(self.options), self.image.overrides
+        settings.dynamic = overrides(BROKER_RESOURCE, "") | overrides(BROKER_RESOURCE, str(broker))
+        return "compact" in settings.topic_text("cleanup.policy", overrides(TOPIC_RESOURCE, topic))
 
     def data_dir(self, broker: int) -> Path:
         return self.directory / f"broker-{broker}"
@@ -90,7 +102,7 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
     """Check a cluster. `progress` is called with (partition, checked bytes, all bytes)."""
     report = Report(SCHEMA, cluster.name, cluster.replica_states is not None)
     _check_coordinator(cluster, report)
-    watermarks = _check_checkpoints(cluster, report)
+    stored = _check_checkpoints(cluster, report)
     partitions = {
         TopicPartition(name, index): (topic, state)
         for name, topic in sorted(cluster.image.topics.items())
@@ -100,7 +112,7 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
 
     def check(tp: TopicPartition, reported: ReplicaStates) -> _Checked:
         topic, state = partitions[tp]
-        replicas, high_watermark = _replicas(cluster, topic, state, watermarks, reported)
+        replicas, high_watermark = _replicas(cluster, topic, state, stored, reported)
         batches = _check_partition(cluster, topic, replicas, high_watermark)
         return _Checked(replicas, batches, {damage for each in replicas for damage in each.found})
 
@@ -141,7 +153,7 @@ def _replicas(
     cluster: Cluster,
     topic: TopicImage,
     state: PartitionChanged,
-    watermarks: dict[int, dict[TopicPartition, int]],
+    stored: Checkpoints,
     reported: ReplicaStates,
 ) -> tuple[list[CheckedReplica], int]:
     """The replicas that can be checked, and the offset below which they must be identical."""
@@ -151,15 +163,16 @@ def _replicas(
         own = reported.get(broker, {}).get((tp.topic, tp.partition))
         if own is not None and own.role == "offline":
             continue
-        is_in_sync = broker in state.isr if own is None else own.is_in_sync
-        end = own.log_end_offset if own is not None else -1
         if own is not None:
+            is_in_sync, start, end = own.is_in_sync, own.log_start_offset, own.log_end_offset
             high_watermarks.append(own.high_watermark)
-        elif tp in watermarks.get(broker, {}):
-            high_watermarks.append(watermarks[broker][tp])
+        else:
+            is_in_sync, end = broker in state.isr, -1
+            start = stored.get((broker, checkpoints.LOG_STARTS), {}).get(tp, 0)
+            high_watermarks.append(stored.get((broker, checkpoints.HIGH_WATERMARKS), {}).get(tp, 0))
         directory = cluster.data_dir(broker)
         found.append(
-            CheckedReplica(tp, broker, directory, directory.name, topic.id, is_in_sync, end)
+            CheckedReplica(tp, broker, directory, directory.name, topic.id, is_in_sync, end, start)
         )
     # Brokers report one after the other, so a follower may have reported an earlier state.
     ends = [replica.end for replica in found if replica.is_in_sync and replica.is_running]
@@ -170,10 +183,13 @@ def _check_partition(
     cluster: Cluster, topic: TopicImage, replicas: list[CheckedReplica], high_watermark: int
 ) -> int:
     """Check and compare the replicas. Returns the number of checked batches."""
-    policy = cluster.image.overrides(TOPIC_RESOURCE, topic.name).get("cleanup.policy", "")
-    if "compact" in policy or topic.name.startswith("__"):
-        return _compare_records(replicas, high_watermark)
-    return _compare_bytes(replicas, high_watermark)
+    is_compacted = any(cluster.is_compacted(topic.name, each.broker) for each in replicas)
+    if not is_compacted and not topic.name.startswith("__"):
+        batches = _compare_bytes(replicas, high_watermark)
+        if not any(each.was_compacted for each in replicas):
+            return batches
+        replicas[:] = [each.unchecked() for each in replicas]
+    return _compare_records(replicas, high_watermark)
 
 
 # --- byte by byte -------------------------------------------------------------------------
@@ -186,7 +202,6 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
     walks = {replica.broker: check_log(replica) for replica in replicas}
     heads: dict[int, StoredBatch | None] = {id: next(walk, None) for id, walk in walks.items()}
     by_id = {replica.broker: replica for replica in replicas}
-    ends = {id: head.base_offset if head is not None else 0 for id, head in heads.items()}
     batches = 0
     differs: set[int] = set()
     while any(head is not None for head in heads.values()):
@@ -196,8 +211,7 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
         for id, batch in here.items():
             replica = by_id[id]
             batches += 1
-            ends[id] = batch.last_offset + 1
-            if id not in differs and replica.is_in_sync and ends[id] <= high_watermark:
+            if id not in differs and replica.is_in_sync and batch.last_offset < high_watermark:
                 files = ReadOnlyFiles(replica.data_dir)
                 held[id] = files.read(batch.path, batch.position, batch.size)
             heads[id] = next(walks[id], None)
@@ -207,7 +221,7 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
                 at = here[id].position + _first_difference(data, held[most])
                 by_id[id].add(here[id].path, f"differs from broker {most}", offset, at)
                 differs.add(id)
-    _check_ends(replicas, ends, high_watermark)
+    _check_ends(replicas, high_watermark)
     return batches
 
 
@@ -225,9 +239,9 @@ def _first_difference(one: bytes, other: bytes) -> int:
     return next((at for at, (a, b) in pairs if a != b), min(len(one), len(other)))
 
 
-def _check_ends(replicas: list[CheckedReplica], ends: dict[int, int], high_watermark: int) -> None:
+def _check_ends(replicas: list[CheckedReplica], high_watermark: int) -> None:
     for replica in replicas:
-        end = ends.get(replica.broker, 0)
+        end = replica.checked_end
         if replica.found:
             continue
         if end < high_watermark and replica.is_in_sync and not replica.is_running:
@@ -259,7 +273,7 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
             what, offset = found[id, most]
             path, position = log.place_of(offset)
             log.replica.add(path, f"{what} broker {most}", offset, position)
-    _check_ends(replicas, {log.replica.broker: log.end for log in logs}, high_watermark)
+    _check_ends(replicas, high_watermark)
     return sum(log.batches for log in logs)
 
 
@@ -276,9 +290,9 @@ def _check_coordinator(cluster: Cluster, report: Report) -> None:
         report.notes += [f"coordinator: {trace.text}" for trace in turn.traces]
 
 
-def _check_checkpoints(cluster: Cluster, report: Report) -> dict[int, dict[TopicPartition, int]]:
-    """Check the checkpoint files, and return the high watermarks in them, by broker."""
-    watermarks: dict[int, dict[TopicPartition, int]] = {}
+def _check_checkpoints(cluster: Cluster, report: Report) -> Checkpoints:
+    """Check the checkpoint files, and return the offsets in those that are not damaged."""
+    stored: Checkpoints = {}
     for broker in cluster.brokers:
         directory = cluster.data_dir(broker)
         for name in (
@@ -287,17 +301,14 @@ def _check_checkpoints(cluster: Cluster, report: Report) -> dict[int, dict[Topic
         ):  # fmt: skip
             try:
                 data = ReadOnlyFiles(directory).read(name, 0, 64 << 20)
-                offsets = checkpoints.parse_offsets(data)
+                stored[broker, name] = checkpoints.parse_offsets(data)
             except CorruptLogError as error:
                 path = f"{directory.name}/{name}"
                 report.damage.append(Damage("", -1, broker, path, str(error)))
-                continue
-            if name == checkpoints.HIGH_WATERMARKS:
-                watermarks[broker] = offsets
         strays = [path.name for path in directory.glob("*-stray")]
         report.notes += [
             f"{directory.name}/{name}: the metadata does not know this partition, so the broker has"
             " set it aside"
             for name in strays
         ]
-    return watermarks
+    return stored

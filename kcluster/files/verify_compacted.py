@@ -2,7 +2,7 @@
 
 Records with the same offset must be identical, and each replica must have the last record of each
 key. Tombstones may be missing, because each broker deletes them at a time of its own; so may the
-records of aborted transactions, and the markers.
+records of aborted transactions, the markers, and the records below the log start of a replica.
 
 The replicas are read side by side, so only one batch of each is in memory. A key is doubtful while
 some replica lacks its newest record, and a hash of it is kept for that time. If keys are still
@@ -16,8 +16,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import groupby, permutations
 from operator import itemgetter
-
-import msgspec
 
 from kcluster.errors import RemoteProtocolError
 from kcluster.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
@@ -38,8 +36,6 @@ class CompactedLog:
         self.replica = replica
         self.batches = 0
         """Number of batches that `check` has read."""
-        self.end = 0
-        """The offset after the last batch that `check` has read."""
         self._high_watermark = high_watermark
         self._files = ReadOnlyFiles(replica.data_dir)
 
@@ -48,7 +44,6 @@ class CompactedLog:
         broker = self.replica.broker
         for batch in check_log(self.replica):
             self.batches += 1
-            self.end = batch.last_offset + 1
             for record in self._records(self.replica, batch):
                 yield record.offset, broker, record
 
@@ -56,7 +51,7 @@ class CompactedLog:
         """Offset of the last record of each key that has one of these hashes, without keys whose
         last record is a tombstone."""
         last: dict[bytes | None, int] = {}
-        copy = self._copy()
+        copy = self.replica.unchecked()
         for batch in check_log(copy):
             for record in self._records(copy, batch):
                 if record.value is None:
@@ -67,7 +62,7 @@ class CompactedLog:
 
     def place_of(self, offset: int) -> tuple[str, int]:
         """(path, position) of the batch that has this record; (directory, -1) if there is none."""
-        copy = self._copy()
+        copy = self.replica.unchecked()
         batch = next((each for each in check_log(copy) if each.last_offset >= offset), None)
         if batch is not None and any(each.offset == offset for each in self._records(copy, batch)):
             return batch.path, batch.position
@@ -93,14 +88,10 @@ class CompactedLog:
         transactions = OpenTransactions(self._files)
         return {
             aborted.base_offset
-            for batch in check_log(self._copy())
+            for batch in check_log(self.replica.unchecked())
             if batch.last_offset < self._high_watermark
             for aborted in transactions.add(batch)
         }
-
-    def _copy(self) -> CheckedReplica:
-        """A replica for reading the log again, so that nothing is counted or reported twice."""
-        return msgspec.structs.replace(self.replica, found=[], notes=[])
 
 
 def differences(logs: Sequence[CompactedLog]) -> Differences:
@@ -127,8 +118,11 @@ def differences(logs: Sequence[CompactedLog]) -> Differences:
     if not doubtful:
         return found
     last = {broker: log.last_offsets(doubtful) for broker, log in _sound(compared).items()}
+    starts = {log.replica.broker: log.replica.start for log in compared}
     for one, other in permutations(last, 2):
-        if unequal := last[one].items() ^ last[other].items():
+        start = max(starts[one], starts[other])
+        either = last[one].items() ^ last[other].items()
+        if unequal := [(key, offset) for key, offset in either if offset >= start]:
             key, _ = min(unequal, key=itemgetter(1))
             offset = max(last[one].get(key, -1), last[other].get(key, -1))
             what = f"the last record of key {key!r} is not that of"

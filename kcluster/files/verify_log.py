@@ -23,6 +23,7 @@ from kcluster.errors import CorruptLogError
 from kcluster.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
 from kcluster.files.verify_transactions import IndexCheck, OpenTransactions
 from kcluster.wire.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records import DELETE_HORIZON
 
 OFFSET_DIGITS: Final = 20
 
@@ -45,6 +46,9 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
     _check_small_files(replica, files, names)
     epochs = _epochs(replica, files, names)
     bases = base_offsets(names, LOG)
+    while len(bases) > 1 and bases[1] <= replica.start:
+        # The broker no longer reads this segment, and writes no index for it before it deletes it.
+        del bases[0]
     transactions = OpenTransactions(files)
     for number, base_offset in enumerate(bases):
         if 0 <= replica.end <= base_offset:
@@ -52,9 +56,11 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
         path = f"{directory}/{file_name(base_offset, LOG)}"
         replica.segments += 1
         is_last = number + 1 == len(bases)
-        expected, index = base_offset, IndexCheck()
+        expected = replica.checked_end = base_offset
+        index = IndexCheck()
         for batch in _check_segment(replica, files, path, base_offset, epochs, is_last=is_last):
-            expected = batch.last_offset + 1
+            expected = replica.checked_end = batch.last_offset + 1
+            replica.was_compacted |= _is_compacted(batch)
             index.add(batch, transactions.add(batch))
             yield batch
         if replica.found:
@@ -67,6 +73,12 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
             return
         if 0 <= replica.end <= expected:
             return
+
+
+def _is_compacted(batch: StoredBatch) -> bool:
+    """Whether compaction has removed records of the batch, or marked its tombstones (KIP-534)."""
+    has_gaps = batch.header[Field.RECORD_COUNT] <= batch.last_offset - batch.base_offset
+    return has_gaps or bool(batch.header[Field.ATTRIBUTES] & DELETE_HORIZON)
 
 
 def _check_segment(

@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.core.log import checkpoints
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata
-from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.metadata.records import PartitionChanged, TopicCreated
+from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kcluster.core.metadata.records import ConfigChanged, PartitionChanged, TopicCreated
 from kcluster.files.checked_replica import CheckedReplica
 from kcluster.files.verify import RECHECKS, Cluster, ReplicaStates, _compare_records, verify
 from kcluster.model import TopicPartition
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records import Record, build_batch, crc_of
 
 TOPIC_ID = bytes(range(16))
 LOG = f"{0:020}.log"
@@ -96,3 +97,83 @@ def test_the_records_of_a_compacted_topic_are_not_kept_in_memory(tmp_path: Path)
         tracemalloc.stop()
     assert replicas[0].found == replicas[1].found == []
     assert peak_bytes < replicas[0].size / 2
+
+
+def stopped(
+    folder: Path, logs: list[list[bytes]], starts: list[int], *configs: ConfigChanged
+) -> Cluster:
+    """A stopped cluster in which each broker has one of these logs, all of which end at 4."""
+    image, ids = ClusterImage(), list(range(1, len(logs) + 1))
+    image.replay(TopicCreated("orders", TOPIC_ID))
+    for record in (PartitionChanged(TOPIC_ID, 0, ids, ids, 1, 0, 0), *configs):
+        image.replay(record)
+    for id, log, start in zip(ids, logs, starts, strict=True):
+        replica = write(folder, id, log)
+        path = replica.data_dir / "orders-0" / LOG
+        path.rename(path.with_name(f"{int.from_bytes(log[0][:8]) if log else start:020}.log"))
+        for name, offset in ((checkpoints.LOG_STARTS, start), (checkpoints.HIGH_WATERMARKS, 4)):
+            (replica.data_dir / name).write_bytes(checkpoints.format_offsets({replica.tp: offset}))
+    return Cluster("test", folder, ids, image)
+
+
+def damaged(cluster: Cluster) -> list[tuple[int, int]]:
+    """The broker and the offset of each damage in the topic."""
+    return [(each.broker, each.offset) for each in verify(cluster).damage if each.topic]
+
+
+def emptied(stored: bytes) -> bytes:
+    """What compaction leaves of a batch whose records it has removed."""
+    header = bytearray(stored[:57] + bytes(4))
+    header[8:12] = (len(header) - 12).to_bytes(4)
+    header[17:21] = crc_of(header, 0, len(header)).to_bytes(4)
+    return bytes(header)
+
+
+KEYED = [batch(offset, b"%d" % offset, b"v") for offset in range(4)]
+BOTH = ConfigChanged(TOPIC_RESOURCE, "orders", "cleanup.policy", "compact,delete")
+
+
+@pytest.mark.parametrize(
+    ("third", "start", "expected"),
+    [
+        (KEYED[2:], 2, []),
+        (KEYED[3:], 2, [(3, 2)]),
+        ([emptied(KEYED[2]), KEYED[3]], 2, [(3, 2)]),
+        ([KEYED[2], batch(3, b"3", b"other")], 2, [(3, 3)]),
+        ([], 4, []),
+        ([], 2, [(3, 2)]),
+    ],
+)
+def test_a_trimmed_replica_may_lack_only_the_records_below_its_log_start(
+    tmp_path: Path, third: list[bytes], start: int, expected: list[tuple[int, int]]
+) -> None:
+    assert damaged(stopped(tmp_path, [KEYED, KEYED, third], [2, 2, start], BOTH)) == expected
+
+
+def test_a_topic_that_is_trimmed_to_its_end_is_not_damaged(tmp_path: Path) -> None:
+    """The leader still has its old segment, for which it never writes indexes."""
+    cluster = stopped(tmp_path, [KEYED, []], [4, 4])
+    (tmp_path / "broker-1" / "orders-0" / f"{4:020}.log").touch()
+    assert damaged(cluster) == []
+
+
+@pytest.mark.parametrize("source", ["start", "", "2", "no longer"])
+@pytest.mark.parametrize(
+    ("third", "expected"),
+    [
+        ([emptied(WHOLE[0]), *WHOLE[1:]], []),
+        ([emptied(WHOLE[0]), *WHOLE[1:3], emptied(WHOLE[3])], [(3, 3)]),
+        ([emptied(WHOLE[0]), *WHOLE[1:3], batch(3, b"a", b"3")], [(3, 3)]),
+    ],
+)
+def test_a_topic_that_a_default_of_the_brokers_compacts_is_compared_by_records(
+    tmp_path: Path, source: str, third: list[bytes], expected: list[tuple[int, int]]
+) -> None:
+    cluster = stopped(tmp_path, [WHOLE, WHOLE, third], [0, 0, 0])
+    if source == "start":
+        cluster.options = {"log.cleanup.policy": "compact"}
+    elif source != "no longer":
+        setting = ConfigChanged(BROKER_RESOURCE, source, "log.cleanup.policy", "compact")
+        cluster.image.replay(setting)
+    assert cluster.is_compacted("orders", 2) == (source != "no longer")
+    assert damaged(cluster) == expected
