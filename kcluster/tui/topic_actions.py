@@ -313,13 +313,34 @@ def _write(
     action = client_action(
         host.view, "produce", arguments, f"writing to {topic}", "written", act, after=after
     )
-    snapshot = host.view.snapshot
-    settings = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
-    if value is None and key is not None and "compact" in settings.get("cleanup.policy", ""):
+    if value is not None or key is None:
+        host.do(action)
+        return
+
+    def write_tombstone(policy: str) -> None:
+        if "compact" not in policy:
+            host.do(action)
+            return
         host.ask(confirm(
             f"write a tombstone to {topic}?",
             [f"compaction will delete all records with the key {key[:40]}"],
             "yes, write it", lambda: host.do(action),
         ))  # fmt: skip
+
+    snapshot = host.view.snapshot
+    own = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
+    if "cleanup.policy" in own:
+        write_tombstone(own["cleanup.policy"])
     else:
-        host.do(action)
+        host.work(lambda: _cleanup_policy(host, topic), write_tombstone)
+
+
+def _cleanup_policy(host: Host, topic: str) -> str:
+    """The policy that the topic takes from the brokers. It is empty if they refuse to describe the
+    topic, because a user may have the permission to write without that one."""
+    try:
+        with host.view.admin(WRITE_MS) as admin:
+            found = admin.configs(topic)
+    except ApiError:
+        return ""
+    return next((each.value or "" for each in found if each.name == "cleanup.policy"), "")

@@ -117,17 +117,21 @@ class Topics(ListPage[TopicFigures]):
         found.sort(key=lambda topic: topic.is_internal)
 
     def fetch(self) -> Mapping[str, str]:
-        """The settings that topics take from the brokers, as a topic without own settings has
-        them."""
+        """The settings that topics take from the brokers. For each setting of retention, a topic
+        is described that has no value of its own."""
         snapshot = self.view.snapshot
-        plain = next(
-            (p.topic for p in snapshot.partitions if p.topic not in snapshot.topic_settings), None
-        ) if snapshot is not None else None  # fmt: skip
-        if plain is None or self._are_settings_refused:
+        if snapshot is None or self._are_settings_refused:
+            return {}
+        own = snapshot.topic_settings
+        topics = {
+            next((p.topic for p in snapshot.partitions if name not in own.get(p.topic, ())), "")
+            for name in RETENTION
+        } - {""}
+        if not topics:
             return {}
         if self._admin is None:
             self._admin = self.view.admin(DEFAULTS_MS)
-        found = self._admin.configs(plain)
+        found = [each for topic in topics for each in self._admin.configs(topic)]
         return {each.name: each.value for each in found if each.value and each.source != "topic"}
 
     @property

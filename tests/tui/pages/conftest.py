@@ -28,6 +28,8 @@ class Screen:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.topic = Topic(2)
         self.settings: dict[str, dict[str, str]] = {}
+        defaults = self.defaults = {"retention.ms": "86400000"}
+        """The settings that topics take from the brokers."""
         self.commands: list[str] = []
         self.copied: list[str] = []
         self.pictures: list[str] = []
@@ -47,7 +49,7 @@ class Screen:
                 self.close()
 
             def configs(self, name: str) -> list[Config]:
-                return [Config("retention.ms", "86400000", "start", False, False, None)]
+                return [Config(*each, "start", False, False, None) for each in defaults.items()]
 
         monkeypatch.setattr("kcluster.client.admin.Admin", MadeUpAdmin)
 

@@ -118,3 +118,12 @@ def test_a_read_only_screen_changes_no_topic(screen: Screen) -> None:
     text = screen.see(LARGE, "T", *"amtdw")
     assert "--read-only" in text
     assert "a create" not in text
+
+
+def test_defaults_of_the_brokers_count_also_if_each_topic_has_settings(screen: Screen) -> None:
+    screen.defaults["cleanup.policy"] = "compact"
+    for each in screen.update().snapshot.partitions:
+        screen.settings[each.topic] = {"segment.ms": "60000"}
+    start = ("T", ["compact"], "slash", *"made", "enter")
+    screen.see(LARGE, *start, "w", "k", "ctrl+s", ["records with the key k"])
+    assert not screen.commands
