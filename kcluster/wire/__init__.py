@@ -13,6 +13,7 @@ Record batches: the same bytes in requests, between brokers and on disk
     record_skim, record_walk, piecewise, compression, varint
                         read only what is needed, in parts when a batch is large
     record_search       finds the records that contain a text
+    schema_ids          tells whether encoded records name a schema
     group_records, consumer_group_records, consumer_protocol
                         what the records of `__consumer_offsets` contain
     share_group_records, share_state_records

@@ -91,3 +91,52 @@ def test_a_wrong_length_before_a_match_is_an_error(length: int) -> None:
     batch[HEADER_BYTES] = length
     with pytest.raises(RemoteProtocolError):
         found(Search(["second"]), batch)
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("+49", rb'"\u002B49"'),
+        ("+49", rb'"\u002b49"'),
+        ("a/b <é>", rb'"a\/b \u003c\u00e9\u003E"'),
+        ("Café+", rb'"\u0043af\u00E9\u002B"'),
+        ('say "hi"\n', rb'"say \"hi\"\n"'),
+        ("C:\\dir", rb'"C:\\dir"'),
+        ("\\u002B49", rb'"\u002B49"'),
+    ],
+)
+@pytest.mark.parametrize("ignores_case", [False, True])
+def test_escapes_of_json_are_found(text: str, value: bytes, ignores_case: bool) -> None:
+    values = [value, rb"\u002C49 a\b", text.encode(), value[:-2], value]
+    batch = build_batch([Record(each) for each in values])
+    search = Search([text.swapcase() if ignores_case else text], ignores_case=ignores_case)
+    assert [each.offset for each in found(search, batch)] == [0, 2, 4]
+    assert search.position_in(value) == 1
+
+
+# A zero byte can also be an attribute, a delta, an empty content or the number of headers.
+BYTES = st.lists(st.sampled_from([b"\0", b"\2", b"\x80", b"a" * 70]), max_size=7).map(b"".join)
+PART = st.sampled_from([None, b"text"]) | BYTES
+HEADERS = st.lists(st.tuples(st.sampled_from(["h", "__key_schema_id"]), PART), max_size=1)
+
+
+@settings(max_examples=200, deadline=None)
+@given(st.lists(st.builds(Record, PART, PART, HEADERS, st.sampled_from([0, 1, 999])), min_size=1))
+def test_exactly_the_batches_in_which_a_record_names_a_schema_are_decoded(
+    written: list[Record],
+) -> None:
+    def names_schema(record: Record) -> bool:
+        has_id = any(each and len(each) >= 5 and not each[0] for each in (record.key, record.value))
+        return has_id or "__key_schema_id" in dict(record.headers)
+
+    search = Search(["shown"], decode=lambda record: [b"shown"] * names_schema(record))
+    batch = build_batch(written)
+    expected = list(filter(names_schema, read_records(batch)))
+    assert found(search, batch) == expected
+    assert search.decoded_count == (len(written) if expected else 0)
+
+
+def test_one_word_may_be_in_the_stored_bytes_and_another_in_the_decoded_value() -> None:
+    batch = build_batch([Record(b"\0\0\0\0\1", key) for key in (b"ann", b"bob")])
+    search = Search(["bob", "paid"], ignores_case=True, decode=lambda record: [b'"PAID"'])
+    assert [each.key for each in found(search, batch)] == [b"bob"]
