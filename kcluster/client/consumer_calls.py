@@ -28,6 +28,7 @@ from kcluster.client_core.places import Progress
 from kcluster.errors import ApiError, ErrorCode, TransactionAborted, UsageError
 from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
+from kcluster.wire.records import Record
 
 BEGINNING: Final = From()
 
@@ -214,10 +215,19 @@ class ConsumerCalls(Runner):
             return self._core.reader.progress()
 
     @checked
-    def search(self, text: str, *, ignores_case: bool = False) -> None:
+    def search(
+        self,
+        text: str,
+        *,
+        ignores_case: bool = False,
+        decode: Callable[[Record], list[bytes]] | None = None,
+    ) -> None:
         """Let `poll` return only records that have this text in their key, their value or a header.
-        Most of the others are not decoded. Call this before the first `poll`."""
-        search = Search([text], ignores_case=ignores_case) if text else None
+        Most of the others are not decoded. Call this before the first `poll`.
+
+        `decode` returns further contents to search, such as the JSON of an Avro value. It is called
+        at least for the records that name a schema and lack the text in their stored bytes."""
+        search = Search([text], ignores_case=ignores_case, decode=decode) if text else None
         with self._using():
             self._core.reader.buffer.search = search
 
