@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import enum
 import shlex
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -28,7 +30,10 @@ from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.consumer import Consumed
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.files.record_json import json_line
+from kcluster.files.record_json import for_terminal, json_line
+
+if TYPE_CHECKING:
+    from kcluster.cli.schema_records import Decoder
 
 app = typer.Typer()
 
@@ -116,8 +121,9 @@ def consume(
     at least once by a member of the group. With --share, each record is acknowledged after it has
     been printed.
 
-    With a schema registry, values of Avro, JSON Schema and Protobuf are printed as JSON. The
-    options -f and --grep use the stored bytes.
+    With a schema registry, values of Avro, JSON Schema and Protobuf are printed as JSON, and
+    --grep also searches that JSON. The option -f prints the stored bytes. On a terminal, control
+    characters in records are printed as escapes.
 
     \b
     kcluster consume orders --from start -e
@@ -155,16 +161,15 @@ def consume(
         )
 
     _check_grep(text, group, command, ignores_case=ignores_case)
-    grep = None if text is None else Grep(text, ignores_case=ignores_case)
-    is_json = output_format is Output.JSONL
-    line: Callable[[Consumed], bytes] = json_line if is_json else _value_line
-    if fields is not None:
-        line = partial(records.formatted, fields)
-    elif decode and (client := login.registry(cluster, bootstrap, registry)) is not None:
-        from kcluster.cli.schema_records import Decoder
+    decoder, grep = None, None
+    needs_schemas = decode and (fields is None or text is not None)
+    if needs_schemas and (client := login.registry(cluster, bootstrap, registry)) is not None:
+        from kcluster.cli import schema_records
 
-        decoder = Decoder(client)
-        line = decoder.json_line if is_json else decoder.text
+        decoder = schema_records.Decoder(client)
+    if text is not None:
+        grep = Grep(text, decoder.for_search() if decoder else None, ignores_case=ignores_case)
+    line = _line_format(fields, decoder, is_json=output_format is Output.JSONL)
 
     def write(taken: Sequence[Consumed]) -> None:
         output.raw(b"".join(map(line, taken)))
@@ -191,6 +196,25 @@ def consume(
         except KeyboardInterrupt:
             reading.report()
             raise
+
+
+def _line_format(
+    fields: list[str | bytes] | None, decoder: Decoder | None, *, is_json: bool
+) -> Callable[[Consumed], bytes]:
+    """The function that makes the output for a record. `fields` are those of -f."""
+    is_terminal = sys.stdout.isatty()
+    if fields is not None:
+        if not is_terminal:
+            return partial(records.formatted, fields)
+        # The user's own escape sequences between the fields stay, such as colours.
+        return lambda consumed: b"".join(
+            part if isinstance(part, bytes) else for_terminal(records.formatted([part], consumed))
+            for part in fields
+        )
+    line: Callable[[Consumed], bytes] = json_line if is_json else _value_line
+    if decoder is not None:
+        line = decoder.json_line if is_json else decoder.text
+    return (lambda consumed: for_terminal(line(consumed))) if is_terminal else line
 
 
 def _value_line(consumed: Consumed) -> bytes:
@@ -223,6 +247,8 @@ def _alone(transport: Transport, reading: Reading, partitions: list[int] | None)
             consumer.assign(topic, partitions, reading.position)
         while not reading.is_over(consumer):
             reading.poll(consumer, ALONE_POLL_MS)
+    if reading.grep is not None and not reading.has_all:
+        reading.grep.check_complete()
 
 
 def _as_member(transport: Transport, reading: Reading, group: str) -> None:

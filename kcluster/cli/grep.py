@@ -10,11 +10,16 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from kcluster.cli import output
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.places import Progress
+from kcluster.errors import UsageError
 from kcluster.model import TopicPartition, counted
+
+if TYPE_CHECKING:
+    from kcluster.registry.values import SearchDecoder
 
 LIVE_S = 0.25
 LOGGED_S = 5.0
@@ -29,7 +34,10 @@ class Grep:
 
     _consumer: Consumer
 
-    def __init__(self, text: str, *, ignores_case: bool) -> None:
+    def __init__(self, text: str, decoder: SearchDecoder | None, *, ignores_case: bool) -> None:
+        self._decoder = decoder
+        self._has_noted = False
+        """Whether it was printed that a key or value was not decoded."""
         self._text = text
         self._ignores_case = ignores_case
         self._matches = 0
@@ -47,7 +55,7 @@ class Grep:
     def searching(self, consumer: Consumer) -> Iterator[None]:
         """Let the consumer search. However that ends, print how far it has come."""
         self._consumer = consumer
-        consumer.search(self._text, ignores_case=self._ignores_case)
+        consumer.search(self._text, ignores_case=self._ignores_case, decode=self._decoder)
         try:
             yield
         except BrokenPipeError:
@@ -66,6 +74,11 @@ class Grep:
         self._matches += matches
         self._deleted += deleted
         self._progress = self._consumer.progress()
+        if self._decoder is not None and self._decoder.problem and not self._has_noted:
+            self._has_noted = True
+            self.erase()
+            why = self._decoder.problem
+            output.note(f"some keys or values are searched only as they are stored: {why}")
         if (now := time.monotonic()) < self._due:
             return
         self._due = now + self._every_s
@@ -76,6 +89,15 @@ class Grep:
             self._has_line = True
         else:
             output.note(self._summary())
+
+    def check_complete(self) -> None:
+        """Raise UsageError if matches may be missing because a schema was unavailable."""
+        if self._decoder is not None and self._decoder.is_incomplete:
+            raise UsageError(
+                "the search may have missed records, because it could not decode all of them",
+                self._decoder.problem,
+                "the same command again, or with --no-decode to search only the stored bytes",
+            )
 
     def erase(self) -> None:
         """Remove the progress from the terminal, so that other text can take its line."""

@@ -31,6 +31,9 @@ class Decoder:
         self._values = values.Values(client)
         self._has_noted = False
 
+    def for_search(self) -> values.SearchDecoder:
+        return values.SearchDecoder(self._values)
+
     def text(self, consumed: Consumed) -> bytes:
         return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
 

@@ -1,4 +1,4 @@
-"""Keys, values and headers of records as JSON fields.
+"""Keys, values and headers of records as JSON fields, and as text for a terminal.
 
 JSON cannot represent bytes. So text in UTF-8 is a string in the field `value`, for example, and
 other bytes are in the field `value_base64`. Both can be converted back to the same bytes.
@@ -7,12 +7,28 @@ other bytes are in the field `value_base64`. Both can be converted back to the s
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from kcluster.client_core.places import Consumed
+
+_CONTROLS: Final = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+"""The control characters except tab and newline, and the marks that reorder a line."""
+
+
+def for_terminal(content: bytes) -> bytes:
+    """The content with escapes in place of control characters and of bytes that are not UTF-8,
+    because a terminal would follow them. JSON keeps its meaning: it has no raw character below the
+    space, and the others are escaped as JSON does it."""
+
+    def escape(found: re.Match[str]) -> str:
+        code = ord(found[0])
+        return f"\\x{code:02x}" if code < 0x20 else f"\\u{code:04x}"
+
+    return _CONTROLS.sub(escape, content.decode(errors="backslashreplace")).encode()
 
 
 def content_field(name: str, content: bytes | None) -> dict[str, str | None]:

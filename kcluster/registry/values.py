@@ -23,7 +23,7 @@ from kcluster.model import printable
 from kcluster.registry.client import Refused, RegistryClient, RequestFailed, Unreachable
 from kcluster.schemas import json_text
 from kcluster.schemas.schema import InvalidValue, Schema
-from kcluster.wire.records import Header
+from kcluster.wire.records import Header, Record
 
 KEY_HEADER: Final = "__key_schema_id"
 VALUE_HEADER: Final = "__value_schema_id"
@@ -52,6 +52,10 @@ _JSON: Final = msgspec.json.Encoder(decimal_format="number")
 
 class Undecodable(KclusterError):
     """Bytes name a schema, but cannot be decoded. The message says why."""
+
+
+class SchemaUnavailable(Undecodable):
+    """The registry may have the schema, but it has failed or refused, or was not asked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +98,8 @@ class _Known(NamedTuple):
     """The schema, or why there is none."""
     size: int
     until: float
+    error: type[Undecodable] = Undecodable
+    """What to raise if there is no schema."""
 
 
 class Values:
@@ -118,6 +124,8 @@ class Values:
         """When the pause ends, for keys and for values. Keys that only look as if they had a schema
         must not keep values from being decoded."""
         self._why_paused = ""
+        self._has_failed = False
+        """Whether the reason for the pause is a failure of the registry."""
         if not is_patient:
             client.timeout_s, client.patience_s = WAIT_S, PATIENCE_S
 
@@ -150,7 +158,9 @@ class Values:
         known, now = self._known.get(id), self._clock()
         if known is None or known.until <= now:
             if now < self._ask_at[is_key] and not self._is_patient:
-                raise Undecodable(self._why_paused)
+                # Binary keys often name unknown ids only by chance.
+                error = SchemaUnavailable if self._has_failed or not is_key else Undecodable
+                raise error(self._why_paused)
             self._size -= self._known.pop(id).size if known else 0
             self._known[id] = known = self._fetch(id, now, is_key=is_key)
             self._size += known.size
@@ -158,7 +168,7 @@ class Values:
                 self._size -= self._known.popitem(last=False)[1].size
         self._known.move_to_end(id)
         if isinstance(known.found, str):
-            raise Undecodable(known.found)
+            raise known.error(known.found)
         return known.found
 
     def _fetch(self, id: int | str, began: float, *, is_key: bool) -> _Known:
@@ -171,8 +181,9 @@ class Values:
         now = self._clock()
         pause_s = PAUSE_FACTOR * (now - began)
         why = f"schema {id} cannot be used: {problem}"
+        kind: type[Undecodable] = SchemaUnavailable
         if isinstance(problem, Refused) and problem.status == 404:
-            why = f"the registry has no schema {id}"
+            why, kind = f"the registry has no schema {id}", Undecodable
         elif isinstance(problem, UsageError):
             why = "; ".join(filter(None, (problem.what, problem.why, problem.hint)))
         why = printable(why[:1000])
@@ -182,8 +193,33 @@ class Values:
             # The failure says nothing about this id, so its entry has expired already.
             pause_s = max(pause_s, 1, min(problem.retry_after_s, PAUSE_MAX_S))
             self._ask_at = dict.fromkeys(self._ask_at, now + pause_s)
-            self._why_paused = why
-            return _Known(why, ENTRY_BYTES, now)
+            self._why_paused, self._has_failed = why, True
+            return _Known(why, ENTRY_BYTES, now, kind)
         self._ask_at[is_key] = max(self._ask_at[is_key], now - PAUSE_FACTOR * WAIT_S) + pause_s
         self._why_paused = "too many records have named schemas that cannot be used"
-        return _Known(why, ENTRY_BYTES + len(why), now + UNKNOWN_S)
+        self._has_failed = False
+        return _Known(why, ENTRY_BYTES + len(why), now + UNKNOWN_S, kind)
+
+
+class SearchDecoder:
+    """Decodes keys and values for a search, and keeps why it could not."""
+
+    def __init__(self, values: Values) -> None:
+        self._values = values
+        self.problem = ""
+        """Why a key or value that names a schema was not decoded; empty if all were."""
+        self.is_incomplete = False
+        """Whether a schema was unavailable, so that the same search may find more another time."""
+
+    def __call__(self, record: Record) -> list[bytes]:
+        """The JSON of the key and the value, for those that have a schema."""
+        found = []
+        for content, is_key in ((record.key, True), (record.value, False)):
+            try:
+                if decoded := self._values.decode(content, record.headers, is_key=is_key):
+                    found.append(decoded.json())
+            except SchemaUnavailable as problem:
+                self.problem, self.is_incomplete = str(problem), True
+            except Undecodable as problem:
+                self.problem = self.problem or str(problem)
+        return found

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.registry.client import RegistryClient
-from kcluster.registry.values import Undecodable, Values
+from kcluster.registry.values import SearchDecoder, Undecodable, Values
 from kcluster.tui.record_reading import Seen
 
 
@@ -13,6 +13,9 @@ class Decoding:
 
     def __init__(self, client: RegistryClient) -> None:
         self._values = Values(client)
+
+    def for_search(self) -> SearchDecoder:
+        return SearchDecoder(self._values)
 
     def __call__(self, seen: Seen) -> None:
         """`seen` has the whole record."""

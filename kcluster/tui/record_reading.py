@@ -33,6 +33,9 @@ KEPT_HEADERS: Final = 32
 EXCERPT_BYTES: Final = 300
 """This number of bytes of a value is kept on each side of the place where a match begins."""
 
+DECODED_BYTES: Final = 500
+"""A search needs about as long for a record with a schema as for this size of plain records."""
+
 OPEN, ABORTED, MARKER = "open", "aborted", "marker"
 """The states of records that consumers with read_committed do not get."""
 
@@ -101,7 +104,8 @@ class Part:
     """The offset up to which it was read, exclusive."""
     rows: list[Seen] = field(default_factory=list)
     size_bytes: int = 0
-    """The size of the batches that were read."""
+    """The size of the batches that were read, and DECODED_BYTES for each record that a search has
+    decoded. It limits how long the next range takes."""
     first_ms: int | None = None
     """The largest timestamp in the first of them."""
     error: ErrorCode = ErrorCode.NONE
@@ -132,7 +136,10 @@ def read_ranges(
                 part = found[data.partition_index]
                 part.error = ErrorCode(data.error_code)
                 if not part.error and data.records:
+                    count = search.decoded_count if search else 0
                     _take(part, data, search, decode, is_whole=is_whole)
+                    if search:
+                        part.size_bytes += DECODED_BYTES * (search.decoded_count - count)
             # A partition gets no records when those of the others fill the response (KIP-74).
             if sum(part.next for part in some) > before:
                 advanced += filter(_goes_on, some)

@@ -1,13 +1,19 @@
-"""How fast `consume --rate` reads."""
+"""How fast `consume --rate` reads, which options it refuses, and what a terminal receives."""
 
 from __future__ import annotations
 
+import json
+import sys
 from typing import Any
 
 import pytest
 
+from kcluster.cli import records
+from kcluster.cli.consume import _line_format
 from kcluster.cli.reading import Isolation, Reading
-from kcluster.client_core.consumer import From
+from kcluster.client_core.consumer import Consumed, From
+from kcluster.model import TopicPartition
+from kcluster.wire.records import Record
 from tests.commands import kcluster
 
 
@@ -63,3 +69,23 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
 def test_options_that_do_not_fit_a_share_group_are_refused_by_name(words: str, error: str) -> None:
     done = kcluster("consume", "jobs", *words.split())
     assert (done.returncode, error in done.stderr) == (2, True)
+
+
+def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    value, key = "\x1b]0;é\a\r\x9b2J\t\n".encode(), b"\x9b"
+    consumed = Consumed(TopicPartition("orders", 0), Record(value, key, [("\x1b", b"\x08")]))
+
+    def printed(*, is_terminal: bool) -> list[bytes]:
+        monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
+        forms = [(None, False), (records.format_of(r"\x1b[1m%k %h %s"), False), (None, True)]
+        return [_line_format(each, None, is_json=is_json)(consumed) for each, is_json in forms]
+
+    *texts, line = printed(is_terminal=False)
+    assert texts == [value + b"\n", b"\x1b[1m\x9b \x1b=\x08 " + value]
+    *texts, shown_line = printed(is_terminal=True)
+    shown = "\\x1b]0;é\\x07\\x0d\\u009b2J\t\n".encode()
+    assert texts == [shown + b"\n", b"\x1b[1m\\x9b \\x1b=\\x08 " + shown]
+    assert shown_line.decode().strip().isprintable()
+    assert json.loads(shown_line) == json.loads(line)

@@ -10,10 +10,14 @@ import sys
 
 import pytest
 
+from kcluster.cli import main
 from kcluster.client import Admin, Producer
 from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.registry.client import Entry
+from kcluster.schemas.schema import SchemaType
 from tests.commands import kcluster, program
 from tests.live.conftest import LiveCluster
+from tests.registry import served
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -69,6 +73,40 @@ def test_grep_begins_at_the_start_and_says_how_far_it_has_looked(
     ]  # fmt: skip
     assert "exclude each other" in kcluster(*command, "a", "-g", topic).stderr
     assert "is empty" in kcluster(*command, "").stderr
+
+
+def test_grep_searches_decoded_records_and_fails_without_their_schemas(
+    cluster: LiveCluster, topic: str, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
+    def grep(text: str, *words: str) -> tuple[int, bytes, bytes]:
+        at = ("-b", cluster.bootstrap, "--registry", registry.url)
+        code = main.run(["consume", topic, *at, "-e", "-f", "%o", "--grep", text, *words])
+        return code, *capfdbinary.readouterr()
+
+    state = {"type": "enum", "name": "State", "symbols": ["OPEN", "PAID"]}
+    proto = 'syntax = "proto3"; enum S { NEW = 0; SENT = 1; } message A { int32 n = 1; S s = 2; }'
+    with served.running() as registry, Producer(cluster.bootstrap) as producer:
+        registry.add("avro", served.record("Order", order="long", state=state))
+        registry.client.register("proto", Entry(proto, SchemaType.PROTOBUF))
+        registry.client.register("json", Entry("{}", SchemaType.JSON))
+        for value, key in [
+            (b"\0\0\0\0\1\xce\x49\2", None),
+            (b"plain", b"\0\0\0\0\2\0\x08\xe7\x24\x10\1"),
+            (b'\0\0\0\0\3{"phone": "\\u002B49"}', None),
+            (b"plain 4711", None),
+            (b"\0\0\0\0\x09unknown id", None),
+        ]:
+            producer.send(topic, value, key, partition=0)
+        assert producer.flush(30)
+        expected = {"4711": b"013", "PAID": b"0", '"s":"SENT"': b"1", ':"+49': b"2", "id": b"4"}
+        assert {text: grep(text)[:2] for text in expected} == {
+            text: (0, offsets) for text, offsets in expected.items()
+        }
+        assert b"the registry has no schema 9" in grep("order")[2]
+    code, offsets, errors = grep("4711")
+    assert (code, offsets) == (1, b"3")
+    assert b"may have missed records" in errors
+    assert grep("4711", "--no-decode")[:2] == (0, b"3")
 
 
 def test_produce_says_when_it_has_created_its_topic(cluster: LiveCluster, topic: str) -> None:

@@ -44,12 +44,13 @@ class Matches(RecordList):
     def _look_for(self, text: str) -> None:
         self._words = text.split()
         self._marked = re.compile(f"({'|'.join(map(re.escape, self._words))})", re.IGNORECASE)
-        self._search = Search(self._words, ignores_case=True)
         self._begin()
 
     # --- data -----------------------------------------------------------------------------
 
     def _begin(self) -> None:
+        self._decoder = self._decode.for_search() if self._decode else None
+        self._search = Search(self._words, ignores_case=True, decode=self._decoder)
         self._matches = RecordMatches()
         self._asked: Read | None = None
         """The last read that was planned for these matches."""
@@ -92,6 +93,8 @@ class Matches(RecordList):
     def _shown(self, count: int) -> str:
         is_complete = self._matches.back_to_ms() is None and not self._missing()
         self.nothing = "no record has these words" if is_complete else "no match so far"
+        if self._decoder and self._decoder.is_incomplete:
+            self.nothing = "no match in the records that could be decoded; / searches again"
         if passed := self._matches.passed:
             return f"matches {passed + 1:,}-{passed + count:,}, home: newest"
         return counted(count, "match")
@@ -109,9 +112,15 @@ class Matches(RecordList):
         if back_ms is not None and 0 <= back_ms < LATEST_MS:
             searched += f", back to {self._time(back_ms, 0)}"
         row, (state, style) = Row().add(f" searched {searched}; "), self._state()
+        rows = [row]
         if row.width + len(state) > width:
-            return [row.line(width), Row().add(f" {state}", style).line(width)]
-        return [row.add(state, style).line(width)]
+            rows.append(Row().add(f" {state}", style))
+        else:
+            row.add(state, style)
+        if self._decoder and self._decoder.problem:
+            why = clean(self._decoder.problem)
+            rows.append(Row().add(f" some records were searched only as stored: {why}", "warn"))
+        return [each.line(width) for each in rows]
 
     def _state(self) -> tuple[str, str]:
         """What the search does, and the style for it."""

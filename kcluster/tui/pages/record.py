@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kcluster.client_core.places import Consumed
 from kcluster.command_hints import typed
@@ -17,6 +17,9 @@ from kcluster.tui.page import Host
 from kcluster.tui.record_reading import MARKER, Decode, Range, Seen, marker_text, read_ranges
 from kcluster.tui.record_text import FORMAT_NAMES, FORMATS, TEXT, in_lines, key_and_value
 from kcluster.tui.scroll_page import ScrollPage
+
+if TYPE_CHECKING:
+    from kcluster.tui.record_decoding import Decoding
 
 READ_MS: Final = 10_000
 
@@ -147,7 +150,7 @@ def _partition(snapshot: ClusterSnapshot | None, topic: str, index: int) -> Part
 # --- whole records --------------------------------------------------------------------------
 
 
-def decoding(host: Host) -> Decode | None:
+def decoding(host: Host) -> Decoding | None:
     """Return the decoder for a page, or None if there is no schema registry."""
     if host.view.registry is None:
         return None

@@ -253,3 +253,14 @@ def test_keys_and_values_with_a_schema_are_shown_as_json(screen: Screen) -> None
             ["00 00 00 00 01 f6"], "escape", "slash", *"tea", "enter", ['xtea"}'],
         )  # fmt: skip
     assert json.loads(screen.copied[0])["key_decoded"] == {"item": "k"}
+
+
+def test_a_search_finds_decoded_values_and_says_when_the_registry_is_down(screen: Screen) -> None:
+    screen.topic.write(0, Record(b"\0\0\0\0\1\xce\x49", timestamp=NOON_MS))
+    search = (*OPEN_MADE, "slash", *"4711", "enter")
+    with served.running() as registry:
+        registry.add("made-value", served.record("Order", id="long"))
+        screen.view.registry = registry.client
+        screen.see(LARGE, *search, ["1 match", '{"id":4711}'])
+    text = screen.see(LARGE, *search, ["searched all", "searched only as stored"])
+    assert "no record has these words" not in text
