@@ -30,6 +30,10 @@ Decode = Callable[[Record], list[bytes]]
 """Returns the JSON of the key and the value of a record, for those that have a schema."""
 
 BACKSLASH: Final = ord("\\")
+FEW_BACKSLASHES: Final = 16
+"""Most batches have this byte in some length or offset. So many are looked at one by one, which
+saves the 0.3 ns for each byte that a search for a pattern takes."""
+
 SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
 """The letters after the backslash for these characters in JSON (RFC 8259, section 7)."""
 
@@ -152,9 +156,18 @@ class _Text:
     def finder_for(self, content: bytes) -> Finder:
         """The fastest finder that misses nothing in this content. The pattern is several times
         slower than a search for plain bytes, and looking for a backslash costs almost nothing."""
-        if BACKSLASH in content and self._escape.search(content):
+        if self._has_escape(content):
             return self._find_pattern
         return self._find_plain if self._is_ascii else self._find_near_plain
+
+    def _has_escape(self, content: bytes) -> bool:
+        at = -1
+        for _ in range(FEW_BACKSLASHES):
+            if (at := content.find(BACKSLASH, at + 1)) < 0:
+                return False
+            if self._escape.match(content, at):
+                return True
+        return self._escape.search(content, at) is not None
 
     def _find_plain(self, content: bytes, start: int) -> int:
         return content.find(self._plain, start)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire import piecewise, records
 from kcluster.wire.compression import Compression
-from kcluster.wire.record_search import Search
+from kcluster.wire.record_search import FEW_BACKSLASHES, Search
 from kcluster.wire.records import HEADER_BYTES, Record, build_batch, read_records
 
 
@@ -112,6 +112,7 @@ def test_escapes_of_json_are_found(text: str, value: bytes, ignores_case: bool) 
     search = Search([text.swapcase() if ignores_case else text], ignores_case=ignores_case)
     assert [each.offset for each in found(search, batch)] == [0, 2, 4]
     assert search.position_in(value) == 1
+    assert search.position_in(rb"\b" * FEW_BACKSLASHES + value) == 2 * FEW_BACKSLASHES + 1
 
 
 # A zero byte can also be an attribute, a delta, an empty content or the number of headers.
