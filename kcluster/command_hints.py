@@ -129,6 +129,32 @@ def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:
     return ()
 
 
+def quoted(word: str) -> str:
+    """The word as an argument for a shell, in one line of printable characters.
+
+    The form $'...' of POSIX.1-2024, bash and zsh has escapes for all bytes. It is also used where
+    `typed` would take a part of the word for an option or a command."""
+    if word.isprintable() and " -" not in word and "kcluster " not in word:
+        return shlex.quote(word)
+    parts = (
+        each
+        if each.isprintable() and each not in " '\\"
+        else "".join(f"\\x{byte:02x}" for byte in each.encode(errors="surrogateescape"))
+        for each in word
+    )
+    return f"$'{''.join(parts)}'"
+
+
+def naming(command: str, name: str, options: str = "") -> str:
+    """The command line for a name that a client has chosen, such as `kcluster group members 'a b'`.
+    `options` begins with a space."""
+    if "\0" in name:  # no argument can have it, and a shell would pass on another name
+        return f"kcluster {command} --help"
+    if name.startswith("-"):
+        return f"kcluster {command}{options} -- {quoted(name)}"
+    return f"kcluster {command} {quoted(name)}{options}"
+
+
 def typed(text: str) -> str:
     """The text, with each command in it as the user has to type it."""
     first, *parts = _COMMAND.split(text)
@@ -148,11 +174,12 @@ def _with_target(name: str, command: str) -> str:
     """A command, which begins with its `name`, with the options of this command line that say which
     cluster it uses, and how it connects."""
     end = len(name)
+    options = command.partition(" -- ")[0]  # a name after `--` may look like an option
     if name in GROUPS:
         below = re.match(r" [a-z-]+", command[end:])
         end += below.end() if below is not None else 0
-    added = (*_target_for(name, command), *_login_for(name, command))
-    if name in WITH_REGISTRY and not re.search(" --(registry|help)", command):
+    added = (*_target_for(name, options), *_login_for(name, options))
+    if name in WITH_REGISTRY and not re.search(" --(registry|help)", options):
         added += _registry
     return f"{command[:end]} {shlex.join(added)}{command[end:]}" if added else command
 

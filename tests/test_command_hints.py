@@ -144,3 +144,21 @@ def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch)
     assert command_hints.typed("kcluster acl ls") == "kcluster acl ls --client-config f"
     command_hints.remember(["up", "--tls"])
     assert command_hints.typed("kcluster topic ls") == "kcluster topic ls"
+
+
+@pytest.mark.parametrize(
+    "name", ["a", "a b", "it's", "a\x1b[0m\\n\n\u202e1", "--help", "-c", "a -c b", "a kcluster ls"]
+)
+def test_a_shell_passes_on_the_name_and_the_cluster_of_a_hint(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(command_hints, "program", lambda: r"printf '%s\0'")
+    monkeypatch.setattr(command_hints, "_target", ("-c", "other"))
+    line = command_hints.typed(command_hints.naming("group members", name))
+    assert line.isprintable()
+    words = subprocess.check_output(["bash", "-c", line]).decode().split("\0")[:-1]
+    assert words == ["group", "members", "-c", "other", *["--"] * name.startswith("-"), name]
+
+
+def test_no_hint_has_a_name_that_a_shell_would_cut() -> None:
+    assert command_hints.naming("transaction abort", "a\0b") == "kcluster transaction abort --help"

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.command_hints import quoted
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.model import java_address
@@ -161,7 +162,7 @@ def _check_that_it_applies(chosen: Chosen) -> None:
         if not prefix:
             hint = "--topic '*' --resource-pattern-type literal"
         elif topic_name_problem(prefix) is None:
-            hint = f"--topic {prefix} --resource-pattern-type prefixed"
+            hint = f"--topic {quoted(prefix)} --resource-pattern-type prefixed"
         raise _problem(
             f"no topic has a name {'that begins with' if is_prefix else 'like'} {name!r}",
             "a name has letters, digits, '.', '_' and '-', and a literal '*' stands for all topics",

@@ -159,7 +159,7 @@ def client(
             "kcluster cert client CN=alice,OU=Dev",
             2,
         ) from None
-    output.data(str(path))
+    output.document(str(path))
     output.note(f"its subject is {subject}")
 
 

@@ -69,4 +69,4 @@ def completion(
     echo 'eval "$(kcluster completion zsh)"' >> ~/.zshrc       # below compinit
     kcluster completion fish > ~/.config/fish/completions/kcluster.fish
     """
-    output.data(SCRIPTS[shell])
+    output.document(SCRIPTS[shell])

@@ -26,7 +26,7 @@ INTERRUPTED: Final = "interrupted: the same command goes on, and gives the topic
 
 def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
     only = f", only {request.label}" if request.label else ""
-    output.data(printable(f"{counted(len(plan.topics), 'topic')} from {source} to {target}{only}"))
+    output.data(f"{counted(len(plan.topics), 'topic')} from {source} to {target}{only}")
     rows = [
         [
             each.name,
@@ -48,7 +48,7 @@ def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
     if plan.acls is not None:
         lines.append(f"ACLs: all {plan.acls:,} of the source.")
     for line in lines:
-        output.data(printable(line))
+        output.data(line)
     _show("warning", _warnings(plan))
     _show("wrong", plan.refusals)
 
@@ -56,7 +56,7 @@ def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
 def note_warnings(plan: Plan) -> None:
     """Print the warnings before the first write, where the plan itself is printed last, as JSON."""
     for each in _warnings(plan):
-        output.note(printable(f"warning: {each.subject}: {each.text}"))
+        output.note(f"warning: {each.subject}: {each.text}")
 
 
 def _warnings(plan: Plan) -> list[Problem]:
@@ -101,7 +101,7 @@ def _users(plan: Plan) -> list[Problem]:
 
 def _show(verdict: str, problems: Iterable[Problem]) -> None:
     for each in problems:
-        output.finding(verdict, printable(each.subject), printable(each.text), printable(each.hint))
+        output.finding(verdict, each.subject, each.text, each.hint)
 
 
 def _some(names: Sequence[str]) -> str:
@@ -150,7 +150,7 @@ class Meter(Watcher):
 
     def note(self, problem: Problem) -> None:
         self._erase()
-        output.note(printable(f"{problem.subject}: {problem.text}"))
+        output.note(f"{problem.subject}: {problem.text}")
 
     def wants_end(self) -> bool:
         if self._is_interrupted() and not self._is_ending:

@@ -13,6 +13,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.parameters import option
+from kcluster.command_hints import naming
 from kcluster.errors import UsageError
 
 app = typer.Typer()
@@ -78,13 +79,13 @@ def env(
             error.what,
             "the user exists, but kcluster keeps only the passwords that it has set. To keep the"
             " present one, give it with --password-file",
-            f"kcluster user password {shlex.quote(user or ADMIN)} -c {cluster}",
+            naming("user password", user or ADMIN, f" -c {cluster}"),
             error.exit_code,
         ) from None
     if client is not None:
         from kcluster.cli import pasted_settings
 
-        output.data(getattr(pasted_settings, client.value)(found))
+        output.document(getattr(pasted_settings, client.value)(found))
         return
     variables = found.environment | {
         "KCLUSTER_CLUSTER": cluster,
@@ -99,7 +100,7 @@ def env(
         is_fish = Path(os.environ.get("SHELL", "")).name == "fish"
         shell = Shell.FISH if is_fish else Shell.SH
     for name, value in variables.items():
-        output.data(_line(name, value, shell))
+        output.document(_line(name, value, shell))
     if sys.stdout.isatty():
         name = "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
         is_fish = shell is Shell.FISH

@@ -162,7 +162,7 @@ def _new_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
 def _print(events: Iterable[ClusterEvent], output_format: EventFormat, first_id: int) -> None:
     for event in events:
         if output_format is EventFormat.JSONL:
-            output.data(to_line(event, first_id).decode().rstrip())
+            output.document(to_line(event, first_id).decode().rstrip())
         else:
             output.data(line_of(event))
 

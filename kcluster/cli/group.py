@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from typing import Annotated
 
@@ -25,6 +24,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, Group
+from kcluster.command_hints import naming
 from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
 
@@ -198,7 +198,7 @@ def members(
     with groups_of(cluster, bootstrap) as admin:
         [group] = _described(admin, [name], where(cluster, bootstrap), with_offsets=False)
     if not group.are_members_known:
-        hint = f"kcluster group describe {shlex.quote(name)}{where(cluster, bootstrap)}"
+        hint = naming("group describe", name, where(cluster, bootstrap))
         raise UsageError(_unknown_members(group), "no request that it knows describes them", hint)
     if output_format is Format.JSON:
         members = [
@@ -260,7 +260,7 @@ def config(
     kcluster group config jobs -o wide
     """
     changes = settings(pairs)
-    hint = f"kcluster group config {shlex.quote(name)} -o wide{where(cluster, bootstrap)}"
+    hint = naming("group config", name, f" -o wide{where(cluster, bootstrap)}")
     with admin_of(cluster, bootstrap) as admin:
         if changes or removed:
             with refusing(f"the settings of group {name} were not changed", hint):
@@ -303,7 +303,7 @@ def reset(
         raise UsageError(
             "group reset needs either --to or --shift",
             "--to sets a position, and --shift moves the committed offset",
-            f"kcluster group reset {name} --to earliest --dry-run", 2,
+            naming("group reset", name, " --to earliest --dry-run"), 2,
         )  # fmt: skip
     target = records.position(to, "--to start") if to is not None else shift or 0
     with groups_of(cluster, bootstrap) as admin:
@@ -319,7 +319,7 @@ def reset(
                     f"kcluster group ls{where(cluster, bootstrap)}", 2,
                 )  # fmt: skip
             share = group.type == SHARE
-            refuse_active(group, f"kcluster group members {name}{where(cluster, bootstrap)}")
+            refuse_active(group, naming("group members", name, where(cluster, bootstrap)))
         committed = (
             {TopicPartition(p.topic, p.partition): p.committed for p in group.partitions}
             if group is not None
@@ -401,7 +401,7 @@ def delete(
             raise UsageError(
                 f"group {name} was not deleted",
                 "it has members; stop them first",
-                f"kcluster group members {name}{where(cluster, bootstrap)}",
+                naming("group members", name, where(cluster, bootstrap)),
             )
     if output_format is Format.JSON:
         output.json({"schema": SCHEMA, "deleted": names})

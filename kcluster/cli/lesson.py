@@ -40,7 +40,8 @@ class Talk:
 
     def ask(self, question: str) -> str:
         """What the user answers. Raises Left for `q` and at the end of the input."""
-        output.note(question)
+        for line in question.split("\n"):
+            output.note(line)
         while (answer := self._answer()) is None:
             self._session.look()
         return answer
@@ -60,26 +61,26 @@ class Talk:
         lesson, course = session.lesson, session.course
         guess, end = lesson.lesson.guess, lesson.lesson.end
         number = course.lessons.index(lesson.read) + 1
-        output.data(f"\nLesson {number}: {lesson.lesson.title}\n\n{lesson.lesson.see}")
-        output.data(guess.question)
+        output.document(f"\nLesson {number}: {lesson.lesson.title}\n\n{lesson.lesson.see}")
+        output.document(guess.question)
         for place, choice in enumerate(guess.choices, 1):
             output.data(f"  {place}  {choice}")
         answer = self.ask("Type the number of your guess.")
         course.guess(_number(answer, len(guess.choices)), time.monotonic_ns())
         while lesson.step is not None:
             self._step()
-        output.data(f"\n{lesson.verdict()}\n\n{course.fill_in(end.why)}")
+        output.document(f"\n{lesson.verdict()}\n\n{course.fill_in(end.why)}")
         if skipped := lesson.skipped():
             output.note(skipped)
-        output.data(f"\nNot true: {end.untrue}\n\n{end.question}")
+        output.document(f"\nNot true: {end.untrue}\n\n{end.question}")
         self.ask("Enter shows the answer.")
-        output.data(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
+        output.document(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
         course.forward(time.monotonic_ns())
 
     def _step(self) -> None:
         session = self._session
         lesson, course = session.lesson, session.course
-        output.data(f"\nStep {lesson.place} of {lesson.end - 1}: {course.task()}")
+        output.document(f"\nStep {lesson.place} of {lesson.end - 1}: {course.task()}")
         for command in course.commands():
             output.data(f"  {session.commands.shown(command)}")
         output.note("x runs the command, s skips the step, q ends the course.")
@@ -99,7 +100,7 @@ class Talk:
             output.data(f"  Output of the commands of step {step}:")
             for line in [line for of, line in printed if of == step][-LINES_SHOWN:]:
                 output.data(f"    {clean(line)}")
-        output.data(noticed.text)
+        output.document(noticed.text)
 
 
 def _number(answer: str, count: int) -> int:

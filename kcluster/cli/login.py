@@ -342,7 +342,7 @@ def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Ta
         raise UsageError(
             "--user needs --password-file",
             "kcluster knows only the passwords of users that it has made",
-            f"--user {user} --password-file FILE",
+            f"--user {command_hints.quoted(user)} --password-file FILE",
             EXIT_USAGE,
         )
     security = ClientSecurity(has_tls=has_tls, ca=ca, user=user, password=password)

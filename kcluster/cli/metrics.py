@@ -54,7 +54,7 @@ def metrics(
     with ClusterCollector(cluster) as collector:
         registry.register(collector)
         if once:
-            output.data(generate_latest(registry).decode().rstrip())
+            output.document(generate_latest(registry).decode().rstrip())
             return
         try:
             server, thread = start_http_server(port, host, registry)

@@ -1,5 +1,9 @@
 """Printing for all commands: data goes to standard output, everything else to standard error.
 
+Clients and other Kafka clusters choose many of the names and texts that commands print. So each
+function here that prints a line shows control characters and line breaks in it as escapes. Only
+`document` and `raw` print several lines, and leave them unchanged for a pipe or a file.
+
 When the output is not a terminal, it has no colours and no line is cut off. Rich is imported only
 for what needs it, because its import takes longer than most commands do.
 """
@@ -17,6 +21,7 @@ from kcluster.model import printable
 
 if TYPE_CHECKING:
     from rich.console import Console
+    from rich.text import Text
 
     from kcluster.cli.table import Table
 
@@ -38,13 +43,26 @@ def is_quiet() -> bool:
 
 def data(text: str) -> None:
     """Print a line of the command's result at once."""
-    sys.stdout.write(text + "\n")
+    line(text)
     sys.stdout.flush()
 
 
 def line(text: str) -> None:
     """Print one of many lines of the command's result. It is buffered, not written at once."""
+    sys.stdout.write(printable(text) + "\n")
+
+
+def document(text: str) -> None:
+    """Print a result that has several lines, or that programs read, such as JSON or a script.
+
+    A terminal gets control characters other than line breaks and tabs as escapes of JSON, so that
+    a value in JSON stays the same."""
+    if sys.stdout.isatty() and not text.replace("\n", "").isprintable():
+        from json import dumps
+
+        text = "".join(c if c.isprintable() or c in "\n\t" else dumps(c)[1:-1] for c in text)
     sys.stdout.write(text + "\n")
+    sys.stdout.flush()
 
 
 def raw(content: bytes) -> None:
@@ -60,13 +78,17 @@ def json(value: object) -> None:
     import msgspec
 
     encoded = msgspec.json.encode(value)
-    data((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
+    document((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
 
 
 def note(text: str) -> None:
     """Print progress or a hint. `typed` adapts the commands in it to this user's command line."""
+    _note(printable(typed(text)))
+
+
+def _note(text: str) -> None:
     if not _is_quiet:
-        sys.stderr.write(typed(text) + "\n")
+        sys.stderr.write(text + "\n")
         sys.stderr.flush()
 
 
@@ -77,13 +99,13 @@ def live(text: str) -> None:
 
         # The text is cut, because a line that wraps could not be replaced later.
         width = shutil.get_terminal_size().columns - 1
-        sys.stderr.write(f"\r\x1b[K{text[:width]}")
+        sys.stderr.write(f"\r\x1b[K{printable(text)[:width]}")
         sys.stderr.flush()
 
 
 def tick(text: str) -> None:
     """Print that a step is complete."""
-    note(f"{_green('✓') if _has_colour(sys.stderr) else '✓'} {text}")
+    _note(f"{_green('✓') if _has_colour(sys.stderr) else '✓'} {printable(typed(text))}")
 
 
 def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
@@ -94,7 +116,8 @@ def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
     mark, colour = _MARKS[verdict]
     if _has_colour(sys.stdout):
         mark = f"\x1b[{colour}m{mark}\x1b[0m"
-    data(f"{mark} {subject:<13} {text}")
+    sys.stdout.write(f"{mark} ")
+    data(f"{printable(subject):<13} {text}")
     if hint:
         data(f"  {'':<13} try: {typed(hint)}")
 
@@ -103,16 +126,20 @@ _MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}
 
 
 def error(problem: KclusterError) -> None:
-    """Print an error in up to three lines: what happened, why, and what to try."""
+    """Print an error in up to three lines: what happened, why, and what to try. A reason that has
+    several lines is indented, so that none of them can pass for the hint."""
     if isinstance(problem, UsageError):
-        lines = [f"error: {problem.what}", problem.why, f"try: {problem.hint}"]
+        why = problem.why.split("\n")
+        why = [f"  {each}" for each in why] if why[1:] else why
+        lines = [f"error: {problem.what}", *why, f"try: {problem.hint}"]
         if not problem.hint:
             lines.pop()
     elif isinstance(problem, ApiError):
         lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
     else:
         lines = [f"error: {problem}"]
-    sys.stderr.write(without_password("\n".join(typed(line) for line in lines if line)) + "\n")
+    for text in filter(None, lines):
+        sys.stderr.write(printable(without_password(typed(text))) + "\n")
     sys.stderr.flush()
 
 
@@ -153,6 +180,13 @@ def make_table(
 
     cells = [[(_cell(cell), _STYLES.get(str(cell), "")) for cell in row] for row in rows]
     return Table(columns, cells, numbers)
+
+
+def styled(text: str, style: str = "") -> Text:
+    """A line for a `console`."""
+    from rich.text import Text
+
+    return Text(printable(text), style=style)
 
 
 def console(*, is_error: bool = False) -> Console:
@@ -209,7 +243,7 @@ def confirms(question: str) -> bool:
     """Ask a question on the terminal. Returns True for yes, and False without a terminal."""
     if not sys.stdin.isatty():
         return False
-    sys.stderr.write(f"{question} [y/N] ")
+    sys.stderr.write(f"{printable(question)} [y/N] ")
     sys.stderr.flush()
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
@@ -22,6 +20,7 @@ from kcluster.cli.options import (
     RegistryUrl,
 )
 from kcluster.cli.parameters import argument, option, shared
+from kcluster.command_hints import naming
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Entry, Refused, RegistryClient
@@ -113,15 +112,14 @@ def show(
     about = f"{entry.type}, id {entry.id}"
     if more:
         about = f"{subject}, version {entry.version}: {about}, {more['compatibility']}"
-    output.note(printable(about))
+    output.note(about)
     for each in entry.references or ():
-        output.note(printable(f"refers to {each.name}: {each.subject}, version {each.version}"))
+        output.note(f"refers to {each.name}: {each.subject}, version {each.version}")
     text = entry.schema
     if entry.type is not SchemaType.PROTOBUF:
         with contextlib.suppress(ValueError, RecursionError):
             text = msgspec.json.format(text)
-    lines = text.rstrip().split("\n")
-    output.data("\n".join(map(printable, lines) if sys.stdout.isatty() else lines))
+    output.document(text.rstrip())
 
 
 @app.command()
@@ -150,7 +148,7 @@ def register(
             if output_format is not Format.JSON:
                 state = "registered as" if each.is_new else "is already"
                 text = f"{each.path}: {state} version {each.version} of {each.subject}"
-                output.data(printable(f"{text}, id {each.id}"))
+                output.data(f"{text}, id {each.id}")
     if output_format is Format.JSON:
         output.json({"schema": 1, "files": rows})
 
@@ -181,7 +179,8 @@ def check(
         output.json({"schema": 1, "is_compatible": is_compatible, "files": rows})
     else:
         for each in results:
-            output.data("\n".join(map(printable, _verdict(each))))
+            for line in _verdict(each):
+                output.data(line)
     if not is_compatible:
         raise typer.Exit(1)
 
@@ -227,11 +226,11 @@ def find_version(client: RegistryClient, subject: str, version: int | None = Non
         if refusal.code == Code.NO_VERSION and version is not None:
             what = f"subject {subject} has no version {version}"
             why = f"its versions are {', '.join(map(str, client.versions(subject)))}"
-            hint = f"kcluster schema show {shlex.quote(subject)}"
+            hint = naming("schema show", subject)
         elif refusal.code == Code.NO_SUBJECT:
             similar = ", ".join(near(subject, client.subjects()))
             what, hint = f"there is no subject {subject}", "kcluster schema ls"
             why = similar and f"similar names: {similar}"
         else:
             raise
-    raise UsageError(printable(what), printable(why), hint, EXIT_UNKNOWN)
+    raise UsageError(what, printable(why), hint, EXIT_UNKNOWN)

@@ -203,7 +203,7 @@ def _one(trial: Trial, *, is_traced: bool, is_json: bool) -> int:
 
 def _print_lines(lines: list[str]) -> None:
     if lines:
-        output.data("\n".join(lines))
+        output.document("\n".join(lines))
 
 
 def _as_json(trial: Trial, outcome: Outcome) -> dict[str, Any]:
@@ -235,7 +235,7 @@ def _print_outcome(trial: Trial, outcome: Outcome) -> None:
             f"recovered {output.duration(outcome.converged_ms)} after the end of the faults"
         )
         return
-    output.data(outcome.failure.message)
+    output.document(outcome.failure.message)
     output.data(f"replay: {trial.command('--trace')}")
     output.note(f"find the fewest faults: {trial.command('--shrink')}")
 
@@ -310,7 +310,7 @@ def _print_shrunk(trial: Trial, shrunk: Shrunk, runs_max: int) -> None:
     )
     for report in reports:
         output.data(str(report))
-    output.data(failure.message)
+    output.document(failure.message)
     output.data(f"replay: {shrunk.trial.command('--trace')}")
 
 
@@ -444,6 +444,6 @@ def _print_summary(summary: Summary) -> None:
         output.table([heading, "TIMES"], rows, numbers=["TIMES"])
     for each in summary.failures:
         lines = each.message.splitlines()
-        output.data(f"\nseed {each.seed}: {_kinds(each.kinds)}")
-        output.data("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
+        output.document(f"\nseed {each.seed}: {_kinds(each.kinds)}")
+        output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
         output.data(f"  replay: {each.replay}")

@@ -20,11 +20,12 @@ from kcluster.cli.options import (
     SaveReadOnlyAs,
     milliseconds,
 )
+from kcluster.cli.output import styled
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import following
 from kcluster.command_hints import typed
 from kcluster.errors import EXIT_TIMED_OUT, UsageError
-from kcluster.model import NO_LEADER, address_text, counted, printable, time_text
+from kcluster.model import NO_LEADER, address_text, counted, time_text
 from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
@@ -165,43 +166,43 @@ def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
         _controller(found),
         f"  clock {time_text(found.clock_ahead_ms)} ahead" if found.clock_ahead_ms else "",
     )
-    parts: list[Any] = [head, Text(f"bootstrap {found.bootstrap}")]
+    parts: list[Any] = [head, styled(f"bootstrap {found.bootstrap}")]
     if found.security.text:
-        parts.append(Text(f"security  {found.security.text}"))
+        parts.append(styled(f"security  {found.security.text}"))
     if (registry := found.schema_registry) is not None:
         process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
-        parts.append(Text(f"registry  {registry.url}  {registry.state}{process}"))
-    parts += [Text(f"! {problem}", style="yellow") for problem in found.problems]
-    parts += [Text(f"fault {_fault(fault, found.at_ms)}", style="yellow") for fault in found.faults]
+        parts.append(styled(f"registry  {registry.url}  {registry.state}{process}"))
+    parts += [styled(f"! {problem}", "yellow") for problem in found.problems]
+    parts += [styled(f"fault {_fault(fault, found.at_ms)}", "yellow") for fault in found.faults]
     shown = found.notices if is_wide else found.notices[:NOTICES_SHOWN]
-    parts += [Text(f"· {notice}", style="dim") for notice in shown]
+    parts += [styled(f"· {notice}", "dim") for notice in shown]
     if len(shown) < len(found.notices):
         more = len(found.notices) - len(shown)
-        parts.append(Text(typed(f"· {more} more: kcluster status -o wide"), style="dim"))
+        parts.append(styled(typed(f"· {more} more: kcluster status -o wide"), "dim"))
     waits = held_back_texts(found)
     if len(waits) > NOTICES_SHOWN:
         others = counted(len(waits) - NOTICES_SHOWN, "other transaction")
         waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
-    parts += [Text(typed(f"· {text}")) for text in waits]
+    parts += [styled(typed(f"· {text}")) for text in waits]
     if found.external is None:
-        parts += [Text(""), _brokers(found, is_wide=is_wide)]
+        parts += [styled(""), _brokers(found, is_wide=is_wide)]
     else:
         parts += [
-            Text(printable(f"· not known: {names}, because {why}"), style="dim")
+            styled(f"· not known: {names}, because {why}", "dim")
             for why, names in found.external.unknown_by_reason().items()
         ]
         if found.brokers:
-            parts += [Text(""), _external_brokers(found, silent, is_wide=is_wide)]
+            parts += [styled(""), _external_brokers(found, silent, is_wide=is_wide)]
     if found.partitions:
         moving = sum(partition.is_reassigning for partition in found.partitions)
         legend = LEGEND + (REASSIGNMENT_LEGEND if moving else "")
-        parts += [Text(""), _partitions(found, is_wide=is_wide), Text(legend, style="dim")]
+        parts += [styled(""), _partitions(found, is_wide=is_wide), styled(legend, "dim")]
         if moving:
             text = f"{counted(moving, 'partition')} being reassigned"
             text += "" if found.external else ": kcluster reassign --status"
-            parts.append(Text(typed(text), style="dim"))
+            parts.append(styled(typed(text), "dim"))
     elif found.external and found.brokers:
-        parts += [Text(""), Text("There are no topics that this user may describe.", style="dim")]
+        parts += [styled(""), styled("There are no topics that this user may describe.", "dim")]
     return Group(*parts)
 
 

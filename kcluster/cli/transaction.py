@@ -21,9 +21,9 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, option
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
-from kcluster.command_hints import typed
+from kcluster.command_hints import naming, quoted, typed
 from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
-from kcluster.model import TopicPartition
+from kcluster.model import TopicPartition, printable
 
 app = typer.Typer(
     name="transaction", help="List, describe and abort transactions.", no_args_is_help=True
@@ -134,7 +134,7 @@ def describe(
     for tp in sorted(partitions - held.keys()):
         output.data(f"{tp}: it has no leader, or its topic was deleted")
     for tp, transactions in held.items():
-        output.data(explain(tp, transactions, ends[tp]))
+        explain(tp, transactions, ends[tp])
     columns = ["TOPIC", "PARTITION", "FIRST OFFSET", "TRANSACTIONAL ID", "STATE", "OPEN FOR",
                "PRODUCER", "EPOCH"]  # fmt: skip
     rows = [
@@ -190,10 +190,11 @@ def _headline(transaction: Transaction, now_ms: int) -> str:
 
 def explain(
     tp: TopicPartition, transactions: Sequence[OpenTransaction], high_watermark: int
-) -> str:
-    """Why the last stable offset of a partition stands still, and the command that ends it."""
+) -> None:
+    """Print why the last stable offset of a partition stands still, and the command to end it."""
     if not transactions:
-        return f"{tp}: no transaction is open; the last stable offset is {high_watermark}"
+        output.data(f"{tp}: no transaction is open; the last stable offset is {high_watermark}")
+        return
     first = transactions[0]
     offset = _last_stable_offset(transactions, high_watermark)
     whose = (
@@ -202,11 +203,11 @@ def explain(
         else f"a hanging transaction of producer {first.producer_id}"
     )
     age = _open_for(_since_ms(first), _now_ms())
-    return (
+    output.data(
         f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
-        f" the high watermark is {high_watermark}\n"
-        f"  to end it: {typed(_abort(first))}"
+        f" the high watermark is {high_watermark}"
     )
+    output.data(f"  to end it: {typed(_abort(first))}")
 
 
 def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark: int) -> int:
@@ -221,8 +222,8 @@ def _since_ms(each: OpenTransaction) -> int:
 
 def _abort(each: OpenTransaction) -> str:
     if each.transaction is not None:
-        return f"kcluster transaction abort {each.transaction.transactional_id}"
-    return f"kcluster transaction abort {_partition(each)} --offset {each.first_offset}"
+        return naming("transaction abort", each.transaction.transactional_id)
+    return naming("transaction abort", str(_partition(each)), f" --offset {each.first_offset}")
 
 
 def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
@@ -238,8 +239,8 @@ def _unknown(admin: Admin, id: str, at: str) -> UsageError:
     near = records.near(id, [each.transactional_id for each in admin.transactions()])
     return UsageError(
         f"there is no transactional id {id}",
-        f"similar names: {', '.join(near)}" if near else "no coordinator knows it",
-        f"kcluster transaction describe {near[0]}{at}" if near else f"kcluster transaction ls{at}",
+        printable(f"similar names: {', '.join(near)}") if near else "no coordinator knows it",
+        naming("transaction describe", near[0], at) if near else f"kcluster transaction ls{at}",
         EXIT_UNKNOWN,
     )
 
@@ -271,8 +272,8 @@ def abort(
     at = where(cluster, bootstrap)
     if offset is not None:
         tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
-        command = f"kcluster transaction abort {name} --offset {offset}{at}"
-        _confirm(f"abort the transaction at offset {offset} of {tp}?", name, confirm, command)
+        options = f" --offset {offset}{at}"
+        _confirm(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
         with groups_of(cluster, bootstrap, SUBJECT) as admin:
             _find_partitions(admin, name, at)
             try:
@@ -297,16 +298,15 @@ def abort(
             )
         [transaction] = found
         what = "and abort its transaction" if transaction.is_open else "which has no transaction"
-        command = f"kcluster transaction abort {name}{at}"
-        _confirm(f"fence the producer of {name}, {what}?", name, confirm, command)
+        _confirm(f"fence the producer of {name}, {what}?", name, confirm, at)
         admin.fence_producer(name)
     done = "its transaction is aborted" if transaction.is_open else "it had no open transaction"
     output.tick(f"the producer of {name} is fenced; {done}")
 
 
-def _confirm(question: str, name: str, confirm: str | None, command: str) -> None:
+def _confirm(question: str, name: str, confirm: str | None, options: str) -> None:
     """Ask the question, unless `--confirm` has the name. UsageError when the answer is no."""
-    hint = f"{command} --confirm {name}"
+    hint = naming("transaction abort", name, f"{options} --confirm {quoted(name)}")
     if confirm is not None and confirm != name:
         raise UsageError(
             f"--confirm {confirm} is not the name of what to abort", f"that is {name}", hint, 2

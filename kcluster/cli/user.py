@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,7 +13,9 @@ from kcluster.cli.kafka import any_of, refuse, where
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.parameters import argument, shared
 from kcluster.client_core.credentials import WITH_PASSWORD
+from kcluster.command_hints import naming
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
+from kcluster.model import printable
 from kcluster.supervisor_client import passwords
 from kcluster.supervisor_client.find import recorded_cluster, security_dir
 
@@ -70,7 +71,7 @@ def add(
             raise UsageError(
                 f"there is a user {name} already",
                 "",
-                f"kcluster user password {shlex.quote(name)}{where(cluster, None)}",
+                naming("user password", name, where(cluster, None)),
             )
         _set_password(broker, cluster, name, password)
 
@@ -107,7 +108,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER) -> None:
         raise UsageError(
             f"{name} cannot be removed",
             "a cluster with sign-in always has this user",
-            f"kcluster user password {shlex.quote(name)}{where(cluster, None)}",
+            naming("user password", name, where(cluster, None)),
         )
     with any_of(cluster) as (broker, _, _):
         users = _users(broker)
@@ -189,7 +190,7 @@ def _check_exists(name: str, users: dict[str, list[ScramMechanism]], cluster: st
     near = records.near(name, users)
     raise UsageError(
         f"there is no user {name}",
-        f"similar names: {', '.join(near)}" if near else "",
+        printable(f"similar names: {', '.join(near)}") if near else "",
         f"kcluster user ls{where(cluster, None)}",
         EXIT_UNKNOWN,
     )

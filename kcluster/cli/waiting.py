@@ -38,7 +38,9 @@ class _PrintingHandler(logging.Handler):
         is_known = any(text.endswith(reason) for reason in _printed)
         if not is_known and now - self._last_logged.get(text, -REPEATED_S) >= REPEATED_S:
             # The text replaces a line of progress, if there is one. That line is printed again.
-            output.note(f"\r\x1b[K{text}" if sys.stderr.isatty() else text)
+            if sys.stderr.isatty():
+                output.live("")
+            output.note(text)
         self._last_logged[text] = now
 
 

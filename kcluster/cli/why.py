@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import shlex
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -14,6 +13,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, parse_partition
 from kcluster.cli.parameters import argument, option
+from kcluster.command_hints import naming
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
 from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition, printable
 from kcluster.observe.local_time import clock
@@ -114,7 +114,8 @@ def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
     from kcluster.observe.returns import returned_lines
 
     if returned:
-        output.data("\nrecords that were not accepted, those with the most deliveries first:")
+        output.data("")
+        output.data("records that were not accepted, those with the most deliveries first:")
         _print_lines(returned_lines(returned))
 
 
@@ -137,7 +138,7 @@ def _explain_in_flight(cluster: str, group: str | None, tp: TopicPartition | Non
     for name, by_partition in sorted(found.items()):
         states = [state for each, state in by_partition.items() if tp in (None, each)]
         for text in filter(None, (repeated_text(states), full_text(states))):
-            output.line(printable(f"now in group {name}: {text}"))
+            output.line(f"now in group {name}: {text}")
 
 
 def _explain_open_transaction(tp: TopicPartition, cluster: str) -> None:
@@ -149,7 +150,7 @@ def _explain_open_transaction(tp: TopicPartition, cluster: str) -> None:
         with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
             transactions = admin.open_transactions([tp])
             if transactions:
-                output.data(explain(tp, transactions, admin.offsets([tp])[tp].offset))
+                explain(tp, transactions, admin.offsets([tp])[tp].offset)
     except KclusterError as error:
         output.note(f"its open transactions are unknown: {error}")
 
@@ -222,7 +223,7 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
             similar = printable(", ".join(near(group, known)))
             what = "there is no group" if live is not None else "no stored event is about the group"
             raise UsageError(
-                f"{what} {printable(group)}",
+                f"{what} {group}",
                 f"similar groups: {similar}" if similar else "no group has a similar name",
                 listing if live is not None else f"kcluster events --type group -c {cluster}",
                 EXIT_UNKNOWN,
@@ -242,7 +243,7 @@ def _refuse_group(name: str, cluster: str) -> None:
         raise UsageError(
             f"{name!r} names a group, not a partition",
             "a group is written as group:NAME",
-            f"kcluster why {printable(shlex.quote(GROUP_PREFIX + name))} -c {cluster}",
+            naming("why", GROUP_PREFIX + name, f" -c {cluster}"),
             EXIT_USAGE,
         )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcluster.command_hints import naming
 from kcluster.model import counted
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -39,4 +40,4 @@ def held_back_text(held: HeldBack, where: str, now_ms: int) -> str:
 
 def command(held: HeldBack, partition: str) -> str:
     """The command that says more about the transaction, and how to end it."""
-    return f"kcluster transaction describe {held.transactional_id or partition}"
+    return naming("transaction describe", held.transactional_id or partition)

@@ -1,0 +1,55 @@
+"""All that commands print passes through `output`, which shows control characters as escapes."""
+
+from __future__ import annotations
+
+import ast
+import json
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from kcluster.cli import output
+from kcluster.errors import ApiError, ErrorCode, UsageError
+
+NAME = "a\x1b[2J\x9b\r\ntry: b"
+
+
+def test_a_name_cannot_control_the_terminal_or_begin_a_line(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, readline=str))
+    for show in (output.data, output.line, output.note, output.tick, output.live, output.confirms):
+        show(NAME)
+    output.finding("ok", NAME, NAME, NAME)
+    output.table(["NAME"], [[NAME]])
+    output.console().print(output.styled(NAME))
+    output.error(UsageError(NAME, NAME, NAME))
+    output.error(ApiError(ErrorCode.INVALID_REQUEST, NAME))
+    lines = "".join(capsys.readouterr()).replace("\r\x1b[K", "").split("\n")
+    assert all(line.isprintable() and not line.startswith("try: b") for line in lines)
+
+
+@pytest.mark.parametrize("is_terminal", [False, True])
+def test_json_keeps_the_real_value(
+    is_terminal: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
+    value = {"name": f"{NAME}\U000e0041"}
+    output.json(value)
+    printed = capsys.readouterr().out
+    assert json.loads(printed) == value
+    assert ("\x9b" in printed) != is_terminal
+
+
+def test_no_command_prints_past_output_or_gives_it_several_lines_as_one() -> None:
+    one_line = {f"output.{name}" for name in ("data", "line", "note", "tick", "live")}
+    printing = set()
+    for path in Path(output.__file__).parent.glob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text())):
+            called = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
+            assert called not in one_line or "\\n" not in ast.unparse(node), (path, node.lineno)
+            if called in ("print", "sys.stdout.write", "sys.stderr.write"):
+                printing.add(path.stem)
+    assert printing <= {"output", "main", "complete", "up"}
