@@ -275,4 +275,4 @@ def show_scenario(
     """
     from kcluster.cli.scenario import path_of, text_of
 
-    output.data(text_of(path_of(scenario)).rstrip("\n"))
+    output.document(text_of(path_of(scenario)).rstrip("\n"))

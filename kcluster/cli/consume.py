@@ -29,6 +29,7 @@ from kcluster.cli.signal_handlers import following
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.consumer import Consumed
+from kcluster.command_hints import naming, quoted
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.files.record_json import for_terminal, json_line
 
@@ -156,7 +157,7 @@ def consume(
         raise UsageError(
             "-g and -p exclude each other",
             "the group decides which partitions this member reads",
-            f"kcluster consume {' '.join(topics)} -g {group}",
+            f"kcluster consume {' '.join(topics)} -g {quoted(group)}",
             2,
         )
 
@@ -190,7 +191,7 @@ def consume(
         except ApiError as problem:
             if group is not None and problem.code in _GROUP_ERRORS:
                 what = _GROUP_ERRORS[problem.code].format(group=group)
-                hint = f"kcluster group describe {group}{at}"
+                hint = naming("group describe", group, at)
                 raise UsageError(what, problem.code.name, hint) from None
             raise records.refusal(problem.code, str(problem), " ".join(topics), at) from None
         except KeyboardInterrupt:

@@ -156,7 +156,8 @@ class Reading:
     def report(self) -> None:
         """Print the number of records when Ctrl-C ends the command. A search reports itself."""
         if self.grep is None:
-            output.note(f"\n{counted(self._count, 'record')} read")
+            output.note("")
+            output.note(f"{counted(self._count, 'record')} read")
 
     def look_for_topics(self, listed: Callable[[], list[str]]) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a

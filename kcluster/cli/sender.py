@@ -20,6 +20,7 @@ from kcluster.cli.jsonl import Input
 from kcluster.cli.signal_handlers import handling
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
+from kcluster.command_hints import naming
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.model import counted
 from kcluster.wire.records import Header
@@ -213,7 +214,7 @@ class Sender:
                 "it is longer than the setting transaction.max.timeout.ms of the brokers",
                 "--transaction-timeout 1m", 2,
             )  # fmt: skip
-        hint = f"kcluster transaction describe {self._settings.transactional_id}{self._at}"
+        hint = naming("transaction describe", self._settings.transactional_id or "", self._at)
         return UsageError(str(problem), problem.code.name, hint)
 
     def _flush(self) -> None:

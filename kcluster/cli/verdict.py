@@ -80,11 +80,11 @@ def show(report: Report, output_format: VerdictFormat) -> None:
         case VerdictFormat.JUNIT:
             from kcluster.chaos import junit
 
-            output.data(junit.document(report))
+            output.document(junit.document(report))
         case VerdictFormat.HTML:
             from kcluster.chaos import page
 
-            output.data(page.document(report))
+            output.document(page.document(report))
         case _:
             print_report(report)
 
