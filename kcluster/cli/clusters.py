@@ -12,6 +12,7 @@ from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
+    IfExists,
     OutputFormat,
     milliseconds,
 )
@@ -119,18 +120,22 @@ def purge(
     confirm: str | None = option(
         "--confirm NAME", "Repeat the cluster's name here to delete it without a question."
     ),
+    if_exists: IfExists = False,
 ) -> None:
     """Delete a cluster and all its data.
 
     \b
     kcluster purge -c dev --confirm dev
     """
+    if if_exists and cluster not in dict(list_recorded()) and not is_saved(cluster):
+        output.note(f"there is no cluster {cluster}")
+        return
     directory, _ = recorded_cluster(cluster)
     if confirm is not None and confirm != cluster:
         raise UsageError(
             f"--confirm {confirm} is not the name of the cluster",
-            f"the cluster to delete is {cluster}",
-            f"kcluster purge -c {cluster} --confirm {cluster}",
+            f"the cluster to delete is {cluster}; -c chooses another one",
+            "kcluster ls",
             2,
         )
     if confirm is None and not output.confirms(f"delete cluster {cluster} in {directory}?"):

@@ -1,15 +1,29 @@
-"""Prints the settings of a topic or a group, for `kcluster topic config` and `group config`."""
+"""Prints the settings of a topic or a group, and corrects those that a broker has refused."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import contextlib
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from kcluster.cli import output
+from kcluster.cli import numbers, output
 from kcluster.cli.options import Format
 from kcluster.client_core.results import Config
+from kcluster.command_hints import quoted
+from kcluster.errors import ApiError, ErrorCode, UsageError
+
+if TYPE_CHECKING:
+    from kcluster.config.definition import Definition
 
 SOURCES = {"start": "start (-X)"}
 """Texts for sources of a setting's value that are not clear by themselves."""
+
+SIMILARITY_MIN = 0.8
+"""A name or a value with at least this `difflib` ratio counts as a misspelling."""
+
+TIME_UNITS = {"seconds": "s", "minutes": "m", "hours": "h", "days": "d"}
+"""Last words of names such as `log.retention.hours`, and their units in a duration."""
 
 
 def print_configs(kind: str, name: str, configs: Iterable[Config], output_format: Format) -> None:
@@ -34,3 +48,54 @@ def print_configs(kind: str, name: str, configs: Iterable[Config], output_format
         shown.append("documentation")
         columns.append("DESCRIPTION")
     output.table(columns, [[row[key] for key in shown] for row in rows])
+
+
+def as_options(pairs: Mapping[str, str]) -> str:
+    """The -X options for a hint, each after a space."""
+    return "".join(f" -X {quoted(f'{key}={value}')}" for key, value in pairs.items())
+
+
+def corrected(kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError) -> str:
+    """The options for a hint, with what the user probably meant in place of the settings that
+    `error` is about: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
+
+    `kind` is topic or group. `removed` has the keys of --delete."""
+    from kcluster.config.groups import GROUP_SETTINGS
+    from kcluster.config.topics import TOPIC_SETTINGS
+
+    if error.code is not ErrorCode.INVALID_CONFIG:
+        return ""
+    known = TOPIC_SETTINGS if kind == "topic" else GROUP_SETTINGS
+    meant = dict(next(_meant(*pair, known), pair) for pair in pairs.items())
+    changed = [key for key, value in pairs.items() if meant.get(key) != value]
+    if len(meant) < len(pairs) or not any(key in (error.message or "") for key in changed):
+        return ""
+    return as_options(meant) + "".join(f" --delete {quoted(key)}" for key in removed)
+
+
+def _meant(key: str, value: str, known: Mapping[str, Definition]) -> Iterator[tuple[str, str]]:
+    """The valid settings that `key=value` may stand for. A unit is never guessed, because a
+    retention of 7 ms in place of 7 days would delete all records."""
+    from difflib import get_close_matches
+
+    key = re.sub("[-_]", ".", key.lower())
+    key = next((name for name, each in known.items() if each.synonym == key), key)
+    stem, _, unit = key.removeprefix("log.").rpartition(".")
+    if unit in TIME_UNITS and value.isdecimal():
+        key, value = f"{stem}.ms", value + TIME_UNITS[unit]
+    ending, dots = "." + key.rpartition(".")[2], key.count(".")
+    alike = [name for name in known if name.endswith(ending) and name.count(".") == dots]
+    names = [key] if key in known else get_close_matches(key, alike, 1, SIMILARITY_MIN)
+    has_unit = value[-1:].isalpha() and value[-1] != "M"  # M may mean months or megabytes
+    if has_unit:
+        names += [name for name in (f"{key}.ms", f"{key}.bytes") if name in known]
+    for name in names:
+        texts = [value, *get_close_matches(value, known[name].choices, 1, SIMILARITY_MIN)]
+        with contextlib.suppress(UsageError, ValueError):
+            if name.endswith(".ms") and has_unit:
+                texts.append(str(numbers.milliseconds(value)))
+            elif name.endswith(".bytes"):
+                texts.append(str(numbers.whole(value, is_size=True)))
+        for text in texts:
+            with contextlib.suppress(ApiError):
+                yield name, known[name].parse(text)

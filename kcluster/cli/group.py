@@ -9,13 +9,14 @@ import msgspec
 import typer
 
 from kcluster.cli import login, output, records
-from kcluster.cli.configs import print_configs
+from kcluster.cli.configs import corrected, print_configs
 from kcluster.cli.kafka import admin_of, groups_of, note_deleted, ranges, refusing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
     ClusterName,
     Format,
+    IfExists,
     OutputFormat,
     settings,
 )
@@ -260,7 +261,11 @@ def config(
     kcluster group config jobs -o wide
     """
     changes = settings(pairs)
-    hint = naming("group config", name, f" -o wide{where(cluster, bootstrap)}")
+
+    def hint(error: ApiError) -> str:
+        options = corrected("group", changes, removed or [], error) or " -o wide"
+        return naming("group config", name, f"{options}{where(cluster, bootstrap)}")
+
     with admin_of(cluster, bootstrap) as admin:
         if changes or removed:
             with refusing(f"the settings of group {name} were not changed", hint):
@@ -379,6 +384,7 @@ def delete(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
+    if_exists: IfExists = False,
 ) -> None:
     """Delete groups and their offsets.
 
@@ -390,12 +396,15 @@ def delete(
     with groups_of(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
         errors = admin.do(try_delete_groups(names))
-        for name in names:
-            if name not in errors:
-                output.tick(f"group {name} deleted")
+        deleted = [name for name in names if name not in errors]
+        for name in deleted:
+            output.tick(f"group {name} deleted")
         for name, error in errors.items():
             if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
-                raise _no_group(name, where(cluster, bootstrap))
+                if not if_exists:
+                    raise _no_group(name, where(cluster, bootstrap))
+                output.note(f"there is no group {name}")
+                continue
             if error.code is not ErrorCode.NON_EMPTY_GROUP:
                 raise error
             raise UsageError(
@@ -404,4 +413,4 @@ def delete(
                 naming("group members", name, where(cluster, bootstrap)),
             )
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "deleted": names})
+        output.json({"schema": SCHEMA, "deleted": deleted})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -55,9 +55,12 @@ def where(cluster: str, bootstrap: str | None) -> str:
 
 
 @contextmanager
-def refusing(what: str, hint: str, admin: Admin | None = None, topic: str = "") -> Iterator[None]:
+def refusing(
+    what: str, hint: str | Callable[[ApiError], str], admin: Admin | None = None, topic: str = ""
+) -> Iterator[None]:
     """Turn an ApiError in the `with` block into a UsageError that says `what` failed. With
-    `admin`, the error for an unknown `topic` lists existing topics with similar names."""
+    `admin`, the error for an unknown `topic` lists existing topics with similar names. `hint`
+    may be a function that makes the hint from the error."""
     from kcluster.cli import records
 
     try:
@@ -69,7 +72,19 @@ def refusing(what: str, hint: str, admin: Admin | None = None, topic: str = "") 
         if admin is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             near = records.near(topic, [each.name for each in admin.topics(internal=True)])
             why = f"similar names: {', '.join(near)}" if near else why
-        refuse(what, error.code, why, hint)
+        refuse(what, error.code, why, hint if isinstance(hint, str) else hint(error))
+
+
+@contextmanager
+def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
+    """For --if-exists: if `is_wanted`, end the `with` block without an error when `refusing` finds
+    that the topic does not exist."""
+    try:
+        yield
+    except UsageError as error:
+        if not (is_wanted and error.why.startswith(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name)):
+            raise
+        output.note(f"there is no topic {topic}")
 
 
 @contextmanager

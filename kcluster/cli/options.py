@@ -49,6 +49,12 @@ SaveReadOnlyAs = Annotated[
     shared("--save-read-only NAME", "Like --save, but nothing can be changed through this name."),
 ]
 
+IfExists = Annotated[bool, shared("--if-exists", "Do not fail for a name that does not exist.")]
+
+IfNotExists = Annotated[
+    bool, shared("--if-not-exists", "Do not fail if the name exists; then nothing is changed.")
+]
+
 DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]
 
 Throttle = Annotated[

@@ -11,6 +11,8 @@ from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
+    IfExists,
+    IfNotExists,
     OutputFormat,
     milliseconds,
 )
@@ -35,6 +37,7 @@ def save(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Timeout = "30s",
+    if_not_exists: IfNotExists = False,
 ) -> None:
     """Save the state of the whole cluster at one moment.
 
@@ -46,9 +49,19 @@ def save(
     from kcluster.supervisor_client.find import connect
     from kcluster.wire import control as c
 
+    if if_not_exists and _exists(name, cluster):
+        output.note(f"snapshot {name} already exists, and was not saved again")
+        return
     with connect(cluster) as control:
         control.command(c.SaveSnapshot(name, milliseconds(timeout)))
     output.tick(f"snapshot {name} is saved")
+
+
+def _exists(name: str, cluster: str) -> bool:
+    from kcluster.processes.snapshot_files import list_snapshots
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    return any(each.name == name for each in list_snapshots(recorded_cluster(cluster)[0]))
 
 
 @app.command()
@@ -114,7 +127,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 
 @app.command()
-def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Delete a snapshot. The cluster keeps its data.
 
     \b
@@ -123,6 +136,9 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     from kcluster.processes.snapshot_files import delete_snapshot
     from kcluster.supervisor_client.find import recorded_cluster
 
+    if if_exists and not _exists(name, cluster):
+        output.note(f"there is no snapshot {name}")
+        return
     directory, _ = recorded_cluster(cluster)
     delete_snapshot(directory, name)
     output.tick(f"snapshot {name} is deleted")

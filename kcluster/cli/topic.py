@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Annotated, Any, NamedTuple
 
@@ -9,13 +10,15 @@ import typer
 
 from kcluster.cli import cleanup, offsets, output
 from kcluster.cli.broker_settings import note_topic_settings
-from kcluster.cli.configs import print_configs
-from kcluster.cli.kafka import admin_of, any_of, refuse, refusing, where
+from kcluster.cli.configs import as_options, corrected, print_configs
+from kcluster.cli.kafka import admin_of, any_of, refuse, refusing, unless_missing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
     ClusterName,
     Format,
+    IfExists,
+    IfNotExists,
     OutputFormat,
     settings,
 )
@@ -23,13 +26,17 @@ from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, Topic
-from kcluster.errors import ErrorCode, UsageError
+from kcluster.command_hints import naming
+from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
                   no_args_is_help=True)  # fmt: skip
 app.add_typer(offsets.app)
 app.add_typer(cleanup.app)
+
+INVALID = r"[^a-zA-Z0-9._-]"
+"""A character that Kafka does not allow in the name of a topic."""
 
 Name = Annotated[str, argument("NAME", "Name of the topic.")]
 Configs = Annotated[
@@ -51,15 +58,24 @@ def create(
     ),
     config: Configs = None,
     bootstrap: Bootstrap = None,
+    if_not_exists: IfNotExists = False,
 ) -> None:
     """Create a topic, and wait until every broker knows it.
+
+    `kcluster topic config NAME -o wide` explains the settings that a topic can have.
 
     \b
     kcluster topic create orders -p 6 -r 3 -X retention.ms=60000
     """
     configs = settings(config)
     with admin_of(cluster, bootstrap) as admin:
-        result = _create(admin, name, partitions, replicas, configs, where(cluster, bootstrap))
+        try:
+            result = _create(admin, name, partitions, replicas, configs, where(cluster, bootstrap))
+        except UsageError as error:
+            if not (if_not_exists and error.why.startswith(ErrorCode.TOPIC_ALREADY_EXISTS.name)):
+                raise
+            output.note(f"topic {name} already exists, and keeps its partitions and settings")
+            return
     output.tick(
         f"topic {name}: {counted(result.partitions, 'partition')},"
         f" replication factor {result.replication_factor}"
@@ -82,7 +98,32 @@ def create_topics(cluster: str, topics: list[tuple[str, int, int]]) -> None:
 def _create(
     admin: Admin, name: str, partitions: int, replicas: int, configs: dict[str, str], at: str
 ) -> CreatedTopic:
-    with refusing(f"topic {name} was not created", f"kcluster topic ls{at}"):
+    def again(name: str, partitions: int, replicas: int, options: str = "") -> str:
+        counts = {"-p": partitions, "-r": replicas}
+        given = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
+        return naming("topic create", name, f"{given}{options or as_options(configs)}{at}")
+
+    def hint(error: ApiError) -> str:
+        match error.code:
+            case ErrorCode.TOPIC_ALREADY_EXISTS:
+                return naming("topic describe", name, at)
+            case ErrorCode.INVALID_REPLICATION_FACTOR if replicas != -1 and replicas < 1:
+                return again(name, partitions, -1)
+            case ErrorCode.INVALID_REPLICATION_FACTOR:
+                brokers = len(admin.ids())
+                is_fewer = replicas == -1 or brokers < replicas
+                return again(name, partitions, brokers) if is_fewer else f"kcluster status{at}"
+            case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
+                return again(name, -1, replicas)
+            case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
+                return again(valid, partitions, replicas)
+            case ErrorCode.INVALID_CONFIG if options := corrected("topic", configs, [], error):
+                return again(name, partitions, replicas, options)
+            case ErrorCode.INVALID_CONFIG:
+                return "kcluster topic create --help"
+        return f"kcluster topic ls{at}"
+
+    with refusing(f"topic {name} was not created", hint):
         created = admin.create_topic(name, partitions, replicas, configs)
     note_topic_settings(configs)
     return created
@@ -128,12 +169,18 @@ def describe(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
+    if_exists: IfExists = False,
 ) -> None:
     """Show the partitions and changed settings of a topic.
 
     \b
     kcluster topic describe orders
     """
+    with unless_missing(name, is_wanted=if_exists):
+        _describe(name, cluster, bootstrap, output_format)
+
+
+def _describe(name: str, cluster: str, bootstrap: str | None, output_format: Format) -> None:
     at = where(cluster, bootstrap)
     with admin_of(cluster, bootstrap) as admin:
         with refusing(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
@@ -229,6 +276,7 @@ def config(
     ),
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
+    if_exists: IfExists = False,
 ) -> None:
     """Show the settings of a topic, or change them.
 
@@ -237,12 +285,11 @@ def config(
     """
     changes = settings(pairs)
     at = where(cluster, bootstrap)
-    with admin_of(cluster, bootstrap) as admin:
+    with admin_of(cluster, bootstrap) as admin, unless_missing(name, is_wanted=if_exists):
         if changes or removed:
             _alter_configs(admin, name, changes, removed or [], at)
             output.tick(f"topic {name} changed")
-        configs = _configs(admin, name, at)
-    print_configs("topic", name, configs, output_format)
+        print_configs("topic", name, _configs(admin, name, at), output_format)
 
 
 @app.command()
@@ -257,6 +304,7 @@ def alter(
         "--delete-config KEY", "Set a setting back to its default; can be repeated."
     ),
     bootstrap: Bootstrap = None,
+    if_exists: IfExists = False,
 ) -> None:
     """Add partitions to a topic, or change its settings.
 
@@ -268,31 +316,39 @@ def alter(
         raise UsageError(
             f"topic alter {name}: nothing to change",
             "-p, -X or --delete-config is required",
-            f"kcluster topic alter {name} -p 12",
+            naming("topic alter", name, " -p 12"),
             2,
         )
     at = where(cluster, bootstrap)
-    with admin_of(cluster, bootstrap) as admin:
+    with admin_of(cluster, bootstrap) as admin, unless_missing(name, is_wanted=if_exists):
         if partitions is not None:
             what = f"no partitions were added to topic {name}"
-            with refusing(what, f"kcluster topic ls{at}", admin, name):
+            with refusing(what, lambda error: _look_at(name, at, error), admin, name):
                 admin.add_partitions(name, partitions)
         if pairs or delete_config:
             _alter_configs(admin, name, pairs, delete_config or [], at)
-    output.tick(f"topic {name} changed")
+        output.tick(f"topic {name} changed")
 
 
 def _alter_configs(
     admin: Admin, name: str, pairs: dict[str, str], removed: list[str], at: str
 ) -> None:
-    with refusing(
-        f"the settings of topic {name} were not changed",
-        f"kcluster topic describe {name}{at}",
-        admin,
-        name,
-    ):
+    def hint(error: ApiError) -> str:
+        if error.code is not ErrorCode.INVALID_CONFIG:
+            return _look_at(name, at, error)
+        options = corrected("topic", pairs, removed, error) or " -o wide"
+        return naming("topic config", name, f"{options}{at}")
+
+    with refusing(f"the settings of topic {name} were not changed", hint, admin, name):
         admin.alter_configs(name, pairs, removed)
     note_topic_settings(pairs)
+
+
+def _look_at(name: str, at: str, error: ApiError) -> str:
+    """The command that shows the topic, or all topics if the error says that it does not exist."""
+    if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
+        return f"kcluster topic ls{at}"
+    return naming("topic describe", name, at)
 
 
 @app.command()
@@ -300,6 +356,7 @@ def delete(
     names: list[str] = argument("NAME...", "Names of the topics to delete."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
+    if_exists: IfExists = False,
 ) -> None:
     """Delete topics and all their records.
 
@@ -317,6 +374,9 @@ def delete(
         for name in names:
             if name not in errors:
                 output.tick(f"topic {name} deleted")
+            elif if_exists and errors[name].code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                del errors[name]
+                output.note(f"there is no topic {name}")
         if failed := [name for name in names if name in errors]:
             name, *others = failed
             what = f"topic {name} " + (f"and {len(others)} more were" if others else "was")

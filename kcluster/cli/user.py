@@ -10,7 +10,14 @@ import typer
 
 from kcluster.cli import output
 from kcluster.cli.kafka import any_of, refuse, where
-from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    IfExists,
+    IfNotExists,
+    OutputFormat,
+)
 from kcluster.cli.parameters import argument, shared
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.command_hints import naming
@@ -50,7 +57,10 @@ NAME_CHARACTERS = 80
 
 @app.command()
 def add(
-    name: Name, password_file: PasswordFile = None, cluster: ClusterName = DEFAULT_CLUSTER
+    name: Name,
+    password_file: PasswordFile = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    if_not_exists: IfNotExists = False,
 ) -> None:
     """Add a user.
 
@@ -68,6 +78,9 @@ def add(
     password = _given(password_file)
     with any_of(cluster) as (broker, _, _):
         if name in _users(broker):
+            if if_not_exists:
+                output.note(f"user {name} already exists, and keeps the present password")
+                return
             raise UsageError(
                 f"there is a user {name} already",
                 "",
@@ -94,7 +107,7 @@ def password(
 
 
 @app.command()
-def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Remove a user.
 
     Clients that have signed in as this user stay connected.
@@ -112,6 +125,9 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER) -> None:
         )
     with any_of(cluster) as (broker, _, _):
         users = _users(broker)
+        if if_exists and name not in users:
+            output.note(f"there is no user {name}")
+            return
         _check_exists(name, users, cluster)
         for mechanism in users[name]:
             deletion = m.ScramCredentialDeletion(name=name, mechanism=mechanism)

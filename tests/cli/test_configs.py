@@ -1,0 +1,35 @@
+"""The hint for a setting that a broker refuses."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.cli.configs import corrected
+from kcluster.config.topics import check_topic_config
+from kcluster.errors import ApiError
+
+
+@pytest.mark.parametrize(
+    ("given", "meant"),
+    [
+        ("retention=1d", "retention.ms=86400000"),
+        ("retention=1G", "retention.bytes=1073741824"),
+        ("retention.ms=2h", "retention.ms=7200000"),
+        ("retension.ms=5", "retention.ms=5"),
+        ("RETENTION_MS=5", "retention.ms=5"),
+        ("log.retention.hours=1", "retention.ms=3600000"),
+        ("log.segment.bytes=10M", "segment.bytes=10485760"),
+        ("cleanup.policy=compacted", "cleanup.policy=compact"),
+        # A wrong guess could delete records.
+        ("retention=7", ""),
+        ("retention=1M", ""),
+        ("retention.ms=1M", ""),
+        ("retention.mb=5", ""),
+        ("min.retention.ms=5", ""),
+    ],
+)
+def test_a_setting_is_corrected_only_if_its_meaning_is_clear(given: str, meant: str) -> None:
+    key, value = given.split("=")
+    with pytest.raises(ApiError) as refused:
+        check_topic_config(key, value)
+    assert corrected("topic", {key: value}, [], refused.value) == (meant and f" -X {meant}")
