@@ -15,15 +15,28 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-COMMANDS = (
-    "up", "run", "down", "purge", "forget", "ls", "version", "env", "doctor", "status", "top",
-    "learn", "events", "why", "logs", "metrics", "segments", "dump-segment", "verify",
-    "kill-broker", "start-broker", "stop-broker", "restart-broker", "pause-broker",
-    "resume-broker", "add-broker", "remove-broker", "fault", "heal", "reassign", "restart",
-    "elect-leaders", "topic", "produce", "consume", "group", "groups", "transaction", "schema",
-    "user", "quota", "acl", "cert", "copy", "snapshot", "clock", "load", "chaos", "bench", "sim",
-    "config", "completion",
-)  # fmt: skip
+SECTIONS = {
+    "Start here": ("up", "top", "kill-broker", "learn"),
+    "Clusters": ("run", "down", "ls", "env", "snapshot", "forget", "purge"),
+    "Topics and records": (
+        "topic", "produce", "consume", "group", "groups", "transaction", "schema", "copy",
+    ),
+    "Watch and explain": (
+        "status", "events", "why", "logs", "metrics", "segments", "dump-segment", "verify",
+    ),
+    "Brokers and replicas": (
+        "start-broker", "stop-broker", "restart-broker", "restart", "add-broker", "remove-broker",
+        "reassign", "elect-leaders",
+    ),
+    "Faults and tests": (
+        "pause-broker", "resume-broker", "fault", "heal", "clock", "load", "chaos", "bench", "sim",
+    ),
+    "Security and quotas": ("user", "acl", "cert", "quota"),
+    "Setup": ("doctor", "config", "completion", "version"),
+}  # fmt: skip
+"""The headings of `kcluster --help`, and the commands under each."""
+
+COMMANDS = tuple(name for names in SECTIONS.values() for name in names)
 """All commands, in the order of `--help`. They also tell a command line from a sentence such as
 "kcluster has no TLS"."""
 
@@ -32,6 +45,15 @@ GROUPS = frozenset({
     "chaos", "bench", "config", "schema",
 })  # fmt: skip
 """Groups: the next word names one of their commands, as in `topic create`."""
+
+SYNONYMS = {
+    "list": "ls",
+    **{f"{group} list": f"{group} ls" for group in GROUPS - {"clock", "cert", "bench", "config"}},
+    **{f"{group} rm": f"{group} delete" for group in ("topic", "group")},
+    **{f"{group} delete": f"{group} rm" for group in ("user", "acl", "snapshot")},
+}
+"""Other names of commands. `own_names` replaces them before anything reads the command line, so
+guards, config files, variables and hints know only one name of each command."""
 
 WITHOUT_CLUSTER = frozenset(
     {"run", "ls", "version", "sim", "config", "completion", "dump-segment", "bench", "chaos"}
@@ -62,6 +84,15 @@ _has_file = False
 """Whether the command has a properties file, from any place."""
 _is_saved = False
 """Whether -c has the saved name of a cluster that kcluster does not run."""
+
+
+def own_names(arguments: Sequence[str]) -> list[str]:
+    """The command line, with the command's own name if it begins with one of SYNONYMS."""
+    for synonym, name in SYNONYMS.items():
+        words = synonym.split()
+        if list(arguments[: len(words)]) == words:
+            return [*name.split(), *arguments[len(words) :]]
+    return list(arguments)
 
 
 def remember(arguments: Sequence[str]) -> None:

@@ -276,7 +276,7 @@ def rm(
         raise UsageError(
             "nothing is named whose ACLs are to be removed",
             "a resource or a user is required",
-            "kcluster acl rm --topic orders",
+            "kcluster acl rm --help",
             EXIT_USAGE,
         )
     with admin_of(cluster, bootstrap) as admin:

@@ -17,7 +17,7 @@ from itertools import combinations, pairwise
 from pathlib import Path
 from typing import Any
 
-from kcluster.command_hints import COMMANDS
+from kcluster.command_hints import COMMANDS, own_names
 
 HIDDEN = frozenset({"groups"})
 """Short forms of other commands, which are not listed."""
@@ -38,7 +38,7 @@ def run(words: list[str]) -> int:
         words[-2:] = [words[-2] + words[-1]]
         kept = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
-        for word, about in dict(_candidates(words[:-1], words[-1])).items():
+        for word, about in dict(_candidates(own_names(words[:-1]), words[-1])).items():
             sys.stdout.write(f"{word[kept:]}\t{about}\n" if about else f"{word[kept:]}\n")
     return 0
 

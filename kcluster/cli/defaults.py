@@ -29,7 +29,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
-from kcluster.command_hints import COMMANDS
+from kcluster.command_hints import COMMANDS, SYNONYMS
 from kcluster.errors import UsageError
 
 PROJECT_FILE = Path("kcluster.toml")
@@ -203,7 +203,8 @@ def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
     """Raise UsageError because `keys[at]` is none of `known`, or is not a table as it should be."""
     import difflib
 
-    near = difflib.get_close_matches(keys[at], known, 3, 0.5)
+    own_name = SYNONYMS.get(" ".join(keys[: at + 1]), "").split()[-1:]
+    near = own_name or difflib.get_close_matches(keys[at], known, 3, 0.5)
     why = f"did you mean {' or '.join(near)}?" if near else f"known keys: {', '.join(known[:12])}"
     if keys[at] in known:
         is_value = len(keys) == at + 1

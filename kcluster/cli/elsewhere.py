@@ -14,9 +14,9 @@ WORDS: Final = {
     # clusters
     "start": "up", "init": "up", "create": "up", "create cluster": "up", "cluster start": "up",
     "container start": "up", "stop": "down", "shutdown": "down", "cluster stop": "down",
-    "container stop": "down", "delete": "purge", "destroy": "purge", "clean": "purge",
-    "rm": "purge", "remove": "purge", "reset": "purge", "container purge": "purge", "ps": "ls",
-    "list": "ls", "clusters": "ls", "cluster list": "ls", "info": "status", "health": "status",
+    "container stop": "down", "destroy": "purge", "container purge": "purge",
+    "delete cluster": "purge", "cluster delete": "purge", "ps": "ls",
+    "clusters": "ls", "cluster list": "ls", "info": "status", "health": "status",
     "describe": "status", "cluster": "status", "cluster info": "status", "ui": "top", "tui": "top",
     "cluster health": "status", "cluster status": "status", "simulate": "sim",
     # brokers
@@ -29,20 +29,27 @@ WORDS: Final = {
     "topics": "topic ls", "topic update": "topic alter", "topic add-partitions": "topic alter",
     "topic alter-config": "topic config", "topic truncate": "topic trim",
     "topic purge": "topic trim", "topic set": "topic config", "offsets": "topic offsets",
+    "quota delete": "quota unset", "quota rm": "quota unset", "quota remove": "quota unset",
     "lag": "group ls", "group lag": "group describe", "config list": "config show",
     "group seek": "group reset", "transactions": "transaction ls", "txn": "transaction ls",
     "users": "user ls", "acls": "acl ls", "quotas": "quota ls", "perf": "bench produce",
+    "reset": "group reset", "clean": "topic cleanup", "topic delete-records": "topic trim",
+    "topic unset": "topic config", "group unset": "group config",
 }  # fmt: skip
 """Words that a user may type, and the kcluster command for each. One for `topic ls`, the list of a
-group, also stands for the group: `topics create` means `topic create`."""
+group, also stands for the group: `topics create` means `topic create`. A word for a command in
+DELETING has to say both what happens and to what kind of thing."""
+
+DELETE: Final = {"delete", "rm", "remove", "drop"}
+"""Words that ask for a deletion, but do not say of what."""
 
 VERBS: Final = (
     {"ls", "list"},
     {"create", "add", "new"},
-    {"delete", "rm", "remove", "drop", "unset"},
+    DELETE,
     {"describe", "show", "info", "get"},
 )
-"""Words with the same meaning, of which a group may have one: `topic rm` means `topic delete`."""
+"""Words with the same meaning, of which a group may have one: `user new` means `user add`."""
 
 PREFIXES: Final = ("kafka", "rpk", "security")
 """Words that other tools have before a command, as in `rpk security user create`."""
@@ -71,7 +78,7 @@ OPTIONS: Final = {
     "--bootstrap-server": "--bootstrap", "--bootstrap-servers": "--bootstrap",
     "--broker-list": "--bootstrap", "--brokers": "--bootstrap", "--broker": "--bootstrap",
     "--from-beginning": "--from start", "--offset": "--from", "--max-messages": "--count",
-    "--num": "--count", "--limit": "--count", "--if-not-exists": "", "--if-exists": "",
+    "--num": "--count", "--limit": "--count", "--force": "--yes", "--yes": "", "-y": "",
     "--config": "-X", "--set": "-X", "--add-config": "-X", "--topic-config": "-X",
     "--nodes": "--brokers", "--replicas": "-r", "--replication-factor": "-r",
     "--format": "--output", "--json": "--output json", "--name": "--cluster",
@@ -115,3 +122,9 @@ DELETING: Final = frozenset({
     "transaction abort", "quota unset", "snapshot rm", "snapshot restore", "acl rm", "user rm",
 })  # fmt: skip
 """Commands that delete or replace what cannot be restored."""
+
+DELETING_OPTIONS: Final = frozenset({"--fresh", "--ephemeral", "--power-loss", "--pause-followers"})
+"""Options with which a command deletes or loses records."""
+
+CONFIRMING: Final = ("-y", "--yes", "-f", "--force")
+"""Options of other tools that answer a question, as `--confirm NAME` does for some commands."""

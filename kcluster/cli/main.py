@@ -65,6 +65,8 @@ def run(arguments: list[str]) -> int:
     from kcluster import command_hints
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE, KclusterError, UsageError
 
+    arguments = command_hints.own_names(arguments)
+    command = command_hints.SYNONYMS.get(command, command)
     command_hints.remember(arguments)
     try:
         code = _dispatch(command, arguments, program)
@@ -165,9 +167,10 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
     if message.startswith("No such command") or (option and is_root and arguments[1:]):
         return suggest.unknown_command(arguments)
     if option:
-        found = suggest.unknown_option(option, arguments, context.command)
+        found = suggest.unknown_option(option, arguments, context)
         if found is not None:
             return found
+        message = f"No such option: {option}"  # without Click's guesses, which may delete data
     elif message.startswith("Got unexpected extra argument"):
         found = suggest.extra_argument(arguments)
         if found is not None:

@@ -22,7 +22,7 @@ import enum
 import functools
 import inspect
 import typing
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import EllipsisType, UnionType
 from typing import Annotated, Any, Final, NamedTuple, TypeVar
@@ -146,6 +146,24 @@ def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
         yield path, command
     for name, below in getattr(command, "commands", {}).items():
         yield from commands_in(below, f"{path} {name}".lstrip())
+
+
+def list_in_sections(group: Any, sections: Mapping[str, Sequence[str]]) -> None:
+    """Let the help of a group list its commands under these headings."""
+
+    def format_commands(_: Any, formatter: Any) -> None:
+        width = max(map(len, group.commands))
+        for heading, names in sections.items():
+            rows = [
+                (name.ljust(width), command.get_short_help_str(formatter.width - 6 - width))
+                for name in names
+                if (command := group.commands.get(name)) is not None and not command.hidden
+            ]
+            if rows:
+                with formatter.section(heading):
+                    formatter.write_dl(rows)
+
+    group.format_commands = format_commands
 
 
 def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]) -> None:

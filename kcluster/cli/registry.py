@@ -14,7 +14,7 @@ import typer
 
 from kcluster.cli import changes, login, output, parameters, precedence
 from kcluster.cli.parameters import flag
-from kcluster.command_hints import COMMANDS
+from kcluster.command_hints import COMMANDS, SECTIONS
 
 MODULES: Final = {
     **dict.fromkeys(("down", "purge", "forget", "ls", "version"), "clusters"),
@@ -55,6 +55,7 @@ def commands(name: str = "") -> Any:
         "": _common,
     }
     root = parameters.make(app, additions)
+    parameters.list_in_sections(root, SECTIONS)
     for path, command in parameters.commands_in(root):
         parameters.overrule(command, partial(precedence.overruled, path))
         parameters.precede(command, partial(_before, path))

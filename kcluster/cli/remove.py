@@ -64,7 +64,7 @@ def remove_broker(
         raise UsageError(
             f"remove-broker {id} names several brokers",
             "brokers are removed one at a time, because the others take over their replicas",
-            "kcluster remove-broker 4",
+            f"kcluster remove-broker {chosen[0]}",
             2,
         )
     [broker] = chosen

@@ -8,8 +8,9 @@ similar spelling:
     kcluster status --wach     ->  kcluster status --watch
     kcluster down other        ->  kcluster down -c other
 
-Each suggestion can be run as it is printed. If options have to be left out, or nothing was named, a
-command that deletes data is not suggested, but its help.
+Each suggestion can be run as it is printed. A command that deletes data is suggested only when the
+user's words ask for exactly that. If it was found by its spelling, if options have to be left out,
+or if nothing was named, its help is suggested.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ from typing import Any, NamedTuple
 
 from kcluster.cli import registry
 from kcluster.cli.elsewhere import (
+    CONFIRMING,
+    DELETE,
     DELETING,
+    DELETING_OPTIONS,
     EXAMPLES,
     NEEDED,
     OPTIONS,
@@ -35,7 +39,7 @@ from kcluster.cli.elsewhere import (
 )
 from kcluster.cli.options import process_ids
 from kcluster.cli.parameters import ClickException
-from kcluster.command_hints import COMMANDS, GROUPS, LOGIN
+from kcluster.command_hints import COMMANDS, GROUPS, LOGIN, quoted
 from kcluster.errors import EXIT_USAGE, UsageError
 
 SIMILARITY_MIN = 0.7
@@ -123,6 +127,9 @@ def unknown_command(arguments: Sequence[str]) -> UsageError:
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
+    if typed and typed[0].lower() in DELETE and not typed[1:]:
+        why = "topic delete, group delete and purge each delete another kind of thing"
+        return _refusal(f"there is no command {typed[0]!r}", why, ["--help"])
     meant = list(_meant(typed, [*rest[end:], *leading], known))
     line = known.suggested(meant) if meant else ["--help"]
     found = known.find(typed)
@@ -139,7 +146,11 @@ def unknown_command(arguments: Sequence[str]) -> UsageError:
 
 
 def _refusal(what: str, why: str, line: Sequence[str]) -> UsageError:
-    return UsageError(what, why, f"kcluster {shlex.join(line)}", EXIT_USAGE)
+    return UsageError(what, why, _joined(line), EXIT_USAGE)
+
+
+def _joined(line: Sequence[str]) -> str:
+    return " ".join(["kcluster", *map(quoted, line)])
 
 
 def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
@@ -168,6 +179,11 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
     if group and not (below and found.is_group):
         yield Meant(group, below, tail)
         return
+    if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
+        # With several words, one may be the kind of thing, as in `delete offsets billing`.
+        name = ["remove-broker"] if _are_brokers(typed[1:]) else ["topic", "delete"]
+        yield Meant(name, typed[1:], tail if len(typed) == 2 else ["--help"])
+        return
     for count in range(min(WORDS_MAX, len(typed)), 0, -1):
         target = WORDS.get(" ".join(typed[:count]).lower())
         if target is None:
@@ -179,13 +195,15 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
         if _are_brokers(rest):
             target = BROKER_COMMANDS.get(target, target)
         yield Meant(target.split(), rest, tail)
-        if count == 1:  # `describe orders`
+        if count == 1 and target not in DELETING:  # `describe orders`
             for kind in ("topic", "group"):
                 yield Meant([kind, _own_verb(typed[0], known.root.commands[kind])], rest, tail)
         return
-    similar = _similar(_own_verb(below[0].lower(), command), command.commands) if below else None
-    if similar:
-        yield Meant([*group, similar], below[1:], tail)
+    word = _own_verb(below[0].lower(), command) if below else ""
+    if similar := _similar(word, command.commands):
+        # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
+        is_unsafe = similar != word and " ".join([*group, similar]) in DELETING
+        yield Meant([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
     elif group:
         yield Meant([*group, "describe"], below, tail)
 
@@ -238,6 +256,8 @@ def _script(typed: Words, tail: Words) -> Meant | None:
         tail = [*tail, "--share"]
     if target == ["group", "reset"] and "--execute" not in tail:
         tail = [*tail, "--dry-run"]  # Kafka's script changes nothing without --execute
+    if target == ["acl", "rm"]:
+        tail = ["--help"]  # with the same options, it removes more ACLs than Kafka's script
     return _with_arguments(target, [word for word in tail if word not in actions])
 
 
@@ -284,8 +304,9 @@ def extra_argument(arguments: Sequence[str]) -> UsageError | None:
 # --- options ----------------------------------------------------------------------------------
 
 
-def unknown_option(option: str, arguments: Sequence[str], command: Any) -> UsageError | None:
+def unknown_option(option: str, arguments: Sequence[str], context: Any) -> UsageError | None:
     """The error for an option that the command does not have; None when no other is similar."""
+    command = context.command
     if option in LOGIN:
         why = "this command uses connections of the cluster's owner, who needs no login"
         return _refusal(f"there is no option {option!r}", why, _without_login(arguments, command))
@@ -294,6 +315,9 @@ def unknown_option(option: str, arguments: Sequence[str], command: Any) -> Usage
     if option in _positions(name):
         line = known.suggested([_with_arguments(name, rest)])
         return _refusal(f"there is no option {option!r}", "the name is an argument here", line)
+    if option in CONFIRMING and any(param.name == "confirm" for param in command.params):
+        why = "--confirm with the name answers the question here"
+        return _refusal(f"there is no option {option!r}", why, _confirmed(name, rest, context))
     own_name = _own_name(option, command)
     if own_name is None:
         return None
@@ -305,6 +329,18 @@ def unknown_option(option: str, arguments: Sequence[str], command: Any) -> Usage
         line = [*name, "--help"]
     called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
     return _refusal(f"there is no option {option!r}", called, line)
+
+
+def _confirmed(name: Words, rest: Words, context: Any) -> Words:
+    """The command line with `--confirm NAME` in place of an option such as --yes."""
+    rest = [word for word in rest if word not in CONFIRMING]
+    try:
+        given = context.command.make_context(name[-1], list(rest), context.parent).params
+    except (ClickException, UsageError):
+        return [*name, "--help"]
+    if given["confirm"] is not None:
+        return [*name, *rest]
+    return [*name, "--confirm", given.get("name", given["cluster"]), *rest]
 
 
 def _without_login(words: Sequence[str], command: Any) -> Words:
@@ -341,7 +377,7 @@ def _own_name(option: str, command: Any) -> str | None:
     other = OPTIONS.get(option)
     if other is not None and (not other or other.split()[0] in flags):
         return other
-    long = [flag for flag in flags if flag.startswith("--")]
+    long = [flag for flag in flags if flag.startswith("--") and flag not in DELETING_OPTIONS]
     near = difflib.get_close_matches(option, long, 1, SIMILARITY_MIN)
     return near[0] if near and option.startswith("--") else None
 
@@ -359,9 +395,9 @@ def completed(hint: str, what: str, arguments: Sequence[str]) -> str:
     For `load --duration soon` and the hint `5s`, the result is `kcluster load --duration 5s`.
     `what` is the text of the error. It contains the value that was typed, which the hint replaces.
     """
-    words = shlex.split(hint)
+    words = [] if "kcluster" in hint.split() else shlex.split(hint)
     flag = words[:-1]
-    if "kcluster" in words or len(words) != 1 + (hint[:1] == "-"):
+    if len(words) != 1 + (hint[:1] == "-"):
         return hint
     line: Words = []
     for word in arguments:
@@ -374,4 +410,4 @@ def completed(hint: str, what: str, arguments: Sequence[str]) -> str:
         line += words
     else:
         return hint
-    return f"kcluster {shlex.join(line)}"
+    return _joined(line)

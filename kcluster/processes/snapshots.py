@@ -62,8 +62,8 @@ class Snapshots:
         files.check_snapshot_name(name)
         if any(known.name == name for known in files.list_snapshots(directory)):
             raise UsageError(
-                f"snapshot {name} exists", "a snapshot does not change",
-                f"kcluster snapshot rm {name}",
+                f"snapshot {name} exists", "a snapshot does not change; choose another name",
+                "kcluster snapshot ls",
             )  # fmt: skip
         await self._await_started(deadline)
         await self._seal()

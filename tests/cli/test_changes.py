@@ -25,6 +25,7 @@ COMMANDS = dict(parameters.commands_in(registry.commands()))
 DELETIONS = [
     "topic delete orders", "topic trim orders --before end", "group delete billing",
     "group reset billing --to start", "acl rm --topic orders",
+    "topic rm orders --if-exists", "group rm billing", "acl delete --topic orders",
 ]  # fmt: skip
 CHANGES = [
     *DELETIONS, "topic create a", "topic alter a -p 2", "topic config a -X b=c",
@@ -106,7 +107,7 @@ def test_a_read_only_name_refuses_every_change(
 
 def test_commands_that_read_get_a_read_only_connection(run: Run, reached: list[Target]) -> None:
     for line in [
-        "topic ls", "topic config a", "group config a", "consume a", "status",
+        "topic ls", "topic list", "topic config a", "group config a", "consume a", "status",
         "group reset a --to start --dry-run", "copy --to test",
     ]:  # fmt: skip
         reached.clear()

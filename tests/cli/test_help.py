@@ -84,9 +84,19 @@ def shown(line: str) -> list[str]:
 def test_first_sentences_fit_into_the_list_of_commands(capsys: pytest.CaptureFixture[str]) -> None:
     for group in ([], *([name] for name in command_hints.GROUPS)):
         assert main.run([*group, "--help"]) == 0
-        listed = capsys.readouterr().out.partition("\nCommands:\n")[2].splitlines()
+        listed = capsys.readouterr().out.partition("and exit.\n")[2].splitlines()
         assert listed
         assert [line for line in listed if line.endswith("...")] == []
+
+
+def test_the_help_lists_each_command_under_one_heading(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.run(["--help"]) == 0
+    sections = capsys.readouterr().out.partition("and exit.\n\n")[2].split("\n\n")
+    listed = [[line.split()[0] for line in each.splitlines()[1:]] for each in sections]
+    assert listed[0][:3] == ["up", "top", "kill-broker"]
+    assert max(map(len, listed)) < 10
+    shown = [name for name, made in ROOT.commands.items() if not made.hidden]
+    assert sorted(name for names in listed for name in names) == sorted(shown)
 
 
 def test_the_help_of_a_group_lists_its_commands(capsys: pytest.CaptureFixture[str]) -> None:

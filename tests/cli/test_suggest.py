@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main, registry
-from kcluster.cli.elsewhere import DELETING, EXAMPLES, NEEDED, SCRIPTS, VERBS, WORDS
+from kcluster.cli.elsewhere import DELETE, DELETING, EXAMPLES, NEEDED, SCRIPTS, VERBS, WORDS
 from kcluster.cli.suggest import Commands, unknown_command
 from tests.cli.test_help import ALL, ROOT
 
@@ -33,15 +33,14 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
         ("stop", "down"),
         ("stop 2,3", "stop-broker 2,3"),
         ("topics", "topic ls"),
-        ("list", "ls"),
         ("create-topic orders --partitions 3", "topic create orders --partitions 3"),
         ("describe orders", "topic describe orders"),
         ("remove orders", "topic delete orders"),
         ("remove 3", "remove-broker 3"),
         ("broker kill 2", "kill-broker 2"),
         ("kill broker 2", "kill-broker 2"),
-        ("list topics", "topic ls"),
-        ("user delete alice", "user rm alice"),
+        ("show topic orders", "topic describe orders"),
+        ("user remove alice", "user rm alice"),
         ("help topic", "topic --help"),
         ("create", "up"),
         ("reset billing", "group reset billing --to earliest --dry-run"),
@@ -51,11 +50,30 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
         # What deletes data is suggested only for what was named.
         ("destroy", "purge --help"),
         ("destroy -c other", "purge -c other"),
-        ("clean billing", "purge --help"),
+        ("reset", "group reset --help"),
+        ("reset -c other", "group reset --help"),
+        ("clean -c other", "topic cleanup -c other"),
+        ("rm -c other", "--help"),
+        ("delete cluster -c other", "purge -c other"),
+        ("delete offsets billing", "topic delete --help"),
+        ("purge-topic -c other", "purge --help"),
+        ("topic delete-records orders", "topic trim --help"),
+        ("topic delete-config orders", "topic delete --help"),
+        ("topic unset orders retention.ms", "topic config --help"),
+        ("group delete-offsets billing", "group delete --help"),
+        ("quota rm --client-id a", "quota unset --client-id a"),
+        ("kafka-acls --remove --allow-principal User:a --topic orders", "acl rm --help"),
+        ("up --refresh", "up --help"),
+        # answers to the question before a deletion
+        ("purge --yes", "purge --confirm dev"),
+        ("purge -c other -f", "purge --confirm other -c other"),
+        ("transaction abort billing -y", "transaction abort --confirm billing billing"),
+        ("topic delete orders --force", "topic delete orders --yes"),
+        ("user rm alice --yes", "user rm alice"),
         ("decommission", "remove-broker --help"),
         ("topic truncate orders", "topic trim --help"),
         ("delete orders --bootstrap-server h:1", "topic delete orders --bootstrap h:1"),
-        ("topic rm orders --before noon", "topic delete --help"),
+        ("topic drop orders --before noon", "topic delete --help"),
         ("topic show orders --before noon", "topic describe orders"),
         # misspelt
         ("stauts -o json", "status -o json"),
@@ -138,6 +156,19 @@ def test_without_a_similar_command_the_help_is_suggested(
     assert capsys.readouterr().err.splitlines()[-1] == "try: kcluster --help"
 
 
+def test_no_misspelling_leads_to_a_deletion() -> None:
+    for name in DELETING:
+        for typed in (name[:-1], f"{name}x", f"{name}-all"):
+            for rest in ("-c other", "2", "billing"):
+                _, *line = shlex.split(unknown_command([*typed.split(), *rest.split()]).hint)
+                assert " ".join(KNOWN.find(line).name) not in DELETING or "--help" in line
+
+
+def test_no_misspelling_leads_to_an_option_that_deletes(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.run(["up", "--flush"]) == 2
+    assert "--fresh" not in capsys.readouterr().err
+
+
 NOT_RUN = ("up", "sim", "top", "doctor", "why", "dump-segment")
 """Commands that need no cluster, or the name of a partition or file that exists."""
 
@@ -149,10 +180,10 @@ def test_every_suggestion_can_be_run(
     """Without a cluster, it ends with another exit code than that for wrong usage."""
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     scripts = {f"{name} {action}".strip() for name in SCRIPTS for action in SCRIPTS[name]}
-    verbs = {f"{verb} topic" for verb in set().union(*VERBS) - {"ls"}}  # `ls` is a command
+    verbs = {f"{verb} topic" for verb in set().union(*VERBS) - {"ls", "list"}}  # commands
     hints = {
         unknown_command([*line.split(), *argument.split()]).hint
-        for line in WORDS.keys() | scripts | verbs
+        for line in WORDS.keys() | DELETE | scripts | verbs
     }
     assert len(hints) > 20
     for _, *line in map(shlex.split, hints):
