@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from typing import Final
 
@@ -16,6 +15,7 @@ from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.places import Place
 from kcluster.client_core.share_consumer import ShareSettings
 from kcluster.client_core.share_records import Acknowledged
+from kcluster.command_hints import quoted
 from kcluster.errors import ApiError, ErrorCode, UsageError
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
@@ -36,7 +36,7 @@ EXCLUDED: Final = {
 def check(group: str, start: str | None, given: Mapping[str, object], command: str) -> None:
     """Raise UsageError for options that make no sense in a share group. `given` has the values of
     the options in `EXCLUDED`, or None. `command` begins the hints."""
-    hint = f"{command} --share {shlex.quote(group or 'GROUP')}"
+    hint = f"{command} --share {quoted(group or 'GROUP')}"
     if not group:
         raise UsageError("--share needs the name of a group", "the name is empty", hint, 2)
     for name, why in EXCLUDED.items():
@@ -83,7 +83,7 @@ def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
         on_acknowledged=note_failure, patience=WAIT_FOR_TOPIC,
     )  # fmt: skip
     acknowledge = getattr(consumer, ack)
-    named = f"{shlex.quote(group)}{reading.at}"
+    named = f"{quoted(group)}{reading.at}"
     with signals() as received, consumer:
         while not received and not reading.has_all:
             try:

@@ -82,7 +82,7 @@ def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
     try:
         yield
     except UsageError as error:
-        if not (is_wanted and error.why.startswith(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name)):
+        if not (is_wanted and error.exit_code == EXIT_UNKNOWN):
             raise
         output.note(f"there is no topic {topic}")
 

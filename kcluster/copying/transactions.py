@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from kcluster.client.admin import Admin
 from kcluster.client_core.transaction_operations import open_transactions
+from kcluster.command_hints import quoted
 from kcluster.copying.request import Side
 from kcluster.copying.task import Finding
 from kcluster.errors import ApiError
@@ -38,6 +38,6 @@ def findings(
         hint = "the same command copies the rest when the transaction has ended"
         if is_held_back:
             text += "; committed records behind it are not copied"
-            command = side.hint(f"transaction describe {shlex.quote(argument)}")
-            hint += f"; {command} says how to end it" if command and argument.isprintable() else ""
+            command = side.hint(f"transaction describe {quoted(argument)}")
+            hint += f"; {command} says how to end it" if command else ""
         yield Finding(tp, text, hint)

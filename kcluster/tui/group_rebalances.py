@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from kcluster.command_hints import typed
+from kcluster.command_hints import quoted, typed
 from kcluster.model import OFFSETS_TOPIC, counted
 from kcluster.observe.local_time import clock
 from kcluster.observe.rebalances import GroupHistory, Said, explain_group, is_about, lines_of
@@ -61,7 +60,7 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     rows = [row for line in said for row in _rows(line, width)]
     note = ""
     if earlier := len(history.entries) - len(newest):
-        command = typed(f"kcluster why {shlex.quote(f'group:{history.group}')}")
+        command = typed(f"kcluster why {quoted(f'group:{history.group}')}")
         note = f"{counted(earlier, 'earlier change')}: {command}"
     elif not history.is_whole:
         note = f"the stored events begin at {clock(history.journal_begins_ms)}"
