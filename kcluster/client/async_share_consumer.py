@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 
 from kcluster.client.driver import Transport
 from kcluster.client.in_event_loop import AsyncRunner
-from kcluster.client.running import Deadline
+from kcluster.client.running import Timeout
 from kcluster.client.share_calls import ShareCalls
 from kcluster.client_core.share_records import Acquired
 
@@ -36,7 +36,7 @@ class AsyncShareConsumer(ShareCalls, AsyncRunner):
     async def __aiter__(self) -> AsyncIterator[Acquired]:
         """Yields records, and never ends. See `ShareConsumer.__iter__`."""
         while True:
-            taken = await self._run(self._poll(Deadline(None), 1, for_loop=True))
+            taken = await self._run(self._poll(Timeout(None), 1, for_loop=True))
             while taken:
                 yield taken[0]
                 taken = self._next_in_loop()

@@ -15,7 +15,7 @@ from kcluster import clock
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
-from kcluster.client.running import CALLBACKS, Deadline, Runner, Waiting, WaitingMethod
+from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting, WaitingMethod
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
@@ -303,7 +303,7 @@ class ConsumerCalls(Runner):
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
         records."""
-        deadline = Deadline(timeout_ms)
+        deadline = Timeout(timeout_ms)
         core = self._core
         group, reader = core.group, core.reader
         if group is not None:
@@ -313,7 +313,7 @@ class ConsumerCalls(Runner):
             yield CALLBACKS
             # One step in each call, so that heartbeats and rebalances are handled even when
             # fetched records are always waiting.
-            yield 0 if reader.has_records else deadline.left_ms
+            yield 0 if reader.has_records else deadline.wait_ms()
             yield CALLBACKS
         while True:
             taken = group.take(limit) if group is not None else reader.take(limit)
@@ -327,7 +327,7 @@ class ConsumerCalls(Runner):
                 return []
             if group is not None:
                 group.polled(self._now_ms())
-            yield deadline.left_ms
+            yield deadline.wait_ms()
             yield CALLBACKS
 
     def _ask(self, operation: Operation[T]) -> Waiting[T]:
@@ -353,7 +353,7 @@ class ConsumerCalls(Runner):
                 )
             )
             return
-        deadline = Deadline(timeout_s * 1000)
+        deadline = Timeout(timeout_s * 1000)
         if offsets is None:
             group.done_all()
         group.commit(offsets, self._now_ms())
@@ -369,7 +369,7 @@ class ConsumerCalls(Runner):
                 raise group.problem
             if all(group.offsets.has_reached(tp, wanted[tp]) for tp in held):
                 return
-            yield deadline.left_ms
+            yield deadline.wait_ms()
             group.commit(None, self._now_ms())
         raise ApiError(
             ErrorCode.REQUEST_TIMED_OUT, f"the offsets were not committed within {timeout_s:g} s"
@@ -394,7 +394,7 @@ class ConsumerCalls(Runner):
                 "Consumer(..., auto_commit=False)", 2,
             )  # fmt: skip
         group.is_transactional = True
-        deadline = Deadline(COMMIT_S * 1000)
+        deadline = Timeout(COMMIT_S * 1000)
         while not group.offsets.is_committed(group.membership.owned):
             if group.problem is not None:
                 raise group.problem
@@ -402,7 +402,7 @@ class ConsumerCalls(Runner):
                 raise TransactionAborted(
                     ErrorCode.REQUEST_TIMED_OUT, "the group coordinator has not answered in time"
                 )
-            yield deadline.left_ms
+            yield deadline.wait_ms()
         if group.taken_away:
             raise TransactionAborted(
                 ErrorCode.ILLEGAL_GENERATION,

@@ -14,7 +14,7 @@ from kcluster import clock
 from kcluster.client.arguments import Arguments, checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Transport
-from kcluster.client.running import CALLBACKS, Deadline, Runner, Waiting, WaitingMethod
+from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting, WaitingMethod
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.producer import (
@@ -186,7 +186,7 @@ class ProducerCalls(Runner):
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout_s` was over first."""
-        deadline = Deadline(timeout_s * 1000)
+        deadline = Timeout(timeout_s * 1000)
         core = self._core
         core.flush(clock.monotonic_ns() // 1_000_000)
         unfinished = core.unfinished()
@@ -199,7 +199,7 @@ class ProducerCalls(Runner):
                 return True
             if deadline.is_over:
                 return False
-            yield deadline.left_ms
+            yield deadline.wait_ms()
             yield CALLBACKS
 
     @WaitingMethod
@@ -208,7 +208,7 @@ class ProducerCalls(Runner):
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
         have been written or not."""
-        deadline = Deadline(timeout_s * 1000)
+        deadline = Timeout(timeout_s * 1000)
         self._core.flush(clock.monotonic_ns() // 1_000_000)
         while not delivery.is_done:
             if deadline.is_over:
@@ -216,7 +216,7 @@ class ProducerCalls(Runner):
                     ErrorCode.REQUEST_TIMED_OUT,
                     f"the record was not acknowledged within {timeout_s:g} s",
                 )
-            yield deadline.left_ms
+            yield deadline.wait_ms()
         yield CALLBACKS
         if (error := delivery.error) is not None:
             raise error

@@ -169,3 +169,19 @@ class Deadline:
     @property
     def is_over(self) -> bool:
         return self.left_ms <= 0
+
+
+class Timeout(Deadline):
+    """The deadline of a method that waits. It is not over before the first wait, so that a call
+    with a timeout of 0 sends and receives, too."""
+
+    _has_waited = False
+
+    def wait_ms(self) -> float:
+        """The time that the method yields."""
+        self._has_waited = True
+        return self.left_ms
+
+    @property
+    def is_over(self) -> bool:
+        return self._has_waited and self.left_ms <= 0

@@ -15,7 +15,7 @@ from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import new_member_id, subscription
 from kcluster.client.driver import STEP_MS_MAX
-from kcluster.client.running import CALLBACKS, Deadline, Runner, Waiting, WaitingMethod
+from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting, WaitingMethod
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
@@ -182,14 +182,13 @@ class ShareCalls(Runner):
         raises UsageError while a record of the last `poll` has no acknowledgement."""
         if limit is not None and limit < 0:
             raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
-        return (yield from self._poll(Deadline(timeout_ms), limit))
+        return (yield from self._poll(Timeout(timeout_ms), limit))
 
     def _poll(
-        self, deadline: Deadline, limit: int | None, *, for_loop: bool = False
+        self, deadline: Timeout, limit: int | None, *, for_loop: bool = False
     ) -> Waiting[list[Acquired]]:
         core = self._usable()
         self._finish_last()
-        has_waited = False
         while True:
             # Callbacks and errors come first. After an exception, the next call would accept
             # records that the program has never seen.
@@ -199,7 +198,7 @@ class ShareCalls(Runner):
                 raise core.problems.pop(0)
             if core.problem is not None:
                 raise core.problem
-            if is_over := has_waited and deadline.is_over:
+            if is_over := deadline.is_over:
                 taken = core.take(self._now_ms(), limit)  # Nobody would wait for another fetch.
             else:
                 taken = core.poll(self._now_ms(), limit, wants_more=for_loop)
@@ -207,8 +206,7 @@ class ShareCalls(Runner):
                 self._is_in_loop = for_loop and bool(taken)
                 self._send_soon()
                 return taken
-            has_waited = True
-            yield min(deadline.left_ms, STEP_MS_MAX)
+            yield min(deadline.wait_ms(), STEP_MS_MAX)
 
     def _next_in_loop(self) -> list[Acquired]:
         """The loop has finished its record. Returns the next one, if one is buffered."""
@@ -229,12 +227,12 @@ class ShareCalls(Runner):
 
         The result has each partition with acknowledgements since the last `commit`: None if all are
         confirmed, otherwise the first error. Records with an error may be delivered again."""
-        deadline, core = Deadline(timeout_s * 1000), self._usable()
+        deadline, core = Timeout(timeout_s * 1000), self._usable()
         self._is_in_loop = False
         self._finish_last()
         core.commit(self._now_ms())
         while core.unsettled and not deadline.is_over:
-            yield deadline.left_ms
+            yield deadline.wait_ms()
         self._collect()
         late = {
             tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout_s:g} s")

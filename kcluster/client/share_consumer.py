@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kcluster.client.in_threads import OneThreadRunner
-from kcluster.client.running import Deadline
+from kcluster.client.running import Timeout
 from kcluster.client.share_calls import ShareCalls
 from kcluster.client_core.share_records import Acquired
 
@@ -34,7 +34,7 @@ class ShareConsumer(ShareCalls, OneThreadRunner):
         """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
         for the next one. After `break` or an exception, the current record is released."""
         while True:
-            taken = self._run(self._poll(Deadline(None), 1, for_loop=True))
+            taken = self._run(self._poll(Timeout(None), 1, for_loop=True))
             while taken:
                 yield taken[0]
                 taken = self._next_in_loop()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kcluster import clock
 from kcluster.client.producer_calls import ProducerCalls
-from kcluster.client.running import CALLBACKS, Deadline, Waiting
+from kcluster.client.running import CALLBACKS, Timeout, Waiting
 from kcluster.client_core.producer_transactions import State
 from kcluster.errors import ApiError, ErrorCode, TransactionAborted, UsageError
 
@@ -53,7 +53,7 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
     transactions = core.transactions
     if transactions is None:
         return
-    deadline = Deadline(core.settings.delivery_ms)
+    deadline = Timeout(core.settings.delivery_ms)
     core.tick(_now_ms())
     while not transactions.is_ready:
         if transactions.problem is not None:
@@ -64,7 +64,7 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
                 f"no transaction could begin within {core.settings.delivery_ms} ms: the transaction"
                 " coordinator does not answer, or is still ending the previous one",
             )
-        yield deadline.left_ms
+        yield deadline.wait_ms()
         yield CALLBACKS
 
 
@@ -82,13 +82,13 @@ def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[No
     transactions.send_offsets(session.member, offsets)
     producer._sent_offsets.append((consumer, offsets))
     core.flush(_now_ms())
-    deadline = Deadline(core.settings.delivery_ms)
+    deadline = Timeout(core.settings.delivery_ms)
     while not transactions.has_sent_offsets:
         if deadline.is_over:
             why = "the group coordinator has not answered in time"
             transactions.fail(ErrorCode.REQUEST_TIMED_OUT, why)
         else:
-            yield deadline.left_ms
+            yield deadline.wait_ms()
             yield CALLBACKS
     transactions.check_open()
 
@@ -105,11 +105,11 @@ def end(producer: ProducerCalls, *, commits: bool) -> Waiting[None]:
     else:
         transactions.abort()
     core.flush(_now_ms())
-    deadline = Deadline(None if commits else ABORT_MS)
+    deadline = Timeout(None if commits else ABORT_MS)
     while not transactions.has_ended:
         if deadline.is_over:
             return
-        yield deadline.left_ms
+        yield deadline.wait_ms()
         yield CALLBACKS
     error = transactions.problem or transactions.failure
     if not commits or error is not None:
