@@ -10,6 +10,9 @@ A partition that cannot be read is reported once in `problems`. It is not fetche
 `seek` is called for it, and the other partitions go on. (Kafka's Java client raises the same error
 in each `poll`, and returns no records, until the program calls `seek`.)
 
+A broker holds a Fetch until one of its partitions has records, and the next Fetch has to wait for
+that. So a Fetch that leaves out a partition which will soon be fetched again does not wait there.
+
 Bounds: one Fetch in flight for each broker; `fetch_buffer.py` limits the records that were not
 taken yet. The consumer goes through all partitions only after something has changed, so a `take`
 costs the same with any number of them.
@@ -50,6 +53,9 @@ __all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
 FETCH_VERSION: Final = 12
 LIST_OFFSETS_VERSION: Final = 7
 
+REST_MS: Final = 100
+"""The longest pause between Fetch requests that do not wait at the broker and find no records."""
+
 
 class ConsumerCore:
     def __init__(self, exchange: Exchange, settings: ConsumerSettings | None = None) -> None:
@@ -74,6 +80,8 @@ class ConsumerCore:
         self.buffer = FetchBuffer(self.settings)
         self._fetching: set[int] = set()
         """Brokers with a Fetch in flight."""
+        self._rests_until_ms: dict[int, int] = {}
+        """When each broker can get the next Fetch that does not wait."""
         self._look_at_ms: int | None = None
         """When `pump` has to go through all partitions; 0 for at once. None: only after a response
         or a call of the owner."""
@@ -268,20 +276,28 @@ class ConsumerCore:
         unplaced: dict[int, list[AssignedPartition]] = {}
         wanted: dict[int, list[AssignedPartition]] = {}
         waiting_until_ms: set[int] = set()
+        incomplete: set[int] = set()  # the leaders of partitions that are left out for now
         for state in self._partitions.values():
-            if state.is_asking or state.is_unreadable:
-                continue
-            if state.position >= 0 and not self.buffer.wants(state):
+            if state.is_unreadable or (state.is_silent and state.position >= 0):
                 continue
             leader = self.exchange.leader(state.tp)
+            if state.is_asking or (state.position >= 0 and not self.buffer.wants(state)):
+                incomplete.add(leader)
+                continue
             if leader == NO_LEADER and now_ms >= state.waits_until_ms:
                 self._put_off(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
             if leader == NO_LEADER or now_ms < state.waits_until_ms:
                 waiting_until_ms.add(state.waits_until_ms)
+                incomplete.add(leader)
             elif state.position < 0:
                 unplaced.setdefault(leader, []).append(state)
+                incomplete.add(leader)
             elif leader not in self._fetching:
                 wanted.setdefault(leader, []).append(state)
+        for leader in incomplete.intersection(wanted):
+            if now_ms < (until_ms := self._rests_until_ms.get(leader, now_ms)):
+                waiting_until_ms.add(until_ms)
+                del wanted[leader]
         self._look_at_ms = min(waiting_until_ms, default=None)
         for leader, states in unplaced.items():
             self._look_up(leader, states, now_ms)
@@ -292,7 +308,8 @@ class ConsumerCore:
                     self.buffer.drop(state)
                     state.is_unreadable = False
         for leader, states in wanted.items():
-            self._fetch(leader, states, now_ms)
+            wait_ms = 0 if leader in incomplete else self.settings.max_wait_ms
+            self._fetch(leader, states, wait_ms, now_ms)
 
     def _pump_now(self, now_ms: int) -> None:
         self._look_at_ms = 0
@@ -406,7 +423,9 @@ class ConsumerCore:
 
     # --- fetching
 
-    def _fetch(self, leader: int, states: list[AssignedPartition], now_ms: int) -> None:
+    def _fetch(
+        self, leader: int, states: list[AssignedPartition], wait_ms: int, now_ms: int
+    ) -> None:
         asked = {state.tp: (state, state.generation, state.position) for state in states}
         self._fetching.add(leader)
 
@@ -414,19 +433,22 @@ class ConsumerCore:
             self._fetching.discard(leader)
             if response is None:
                 self.exchange.avoid(leader)
+            size_bytes = self.buffer.size_bytes
             self._fetched(asked, response, now_ms)
+            if not wait_ms and self.buffer.size_bytes == size_bytes:
+                self._rests_until_ms[leader] = now_ms + min(REST_MS, self.settings.max_wait_ms)
             self._pump_now(now_ms)
 
         max_bytes = self.buffer.fetch_bytes(len(self.exchange.brokers))
         self.exchange.ask_leader(
             leader,
             list(asked),
-            fetch_request(states, max_bytes, self.exchange, self.settings),
+            fetch_request(states, max_bytes, wait_ms, self.exchange, self.settings),
             FETCH_VERSION,
             done,
             now_ms=now_ms,
-            timeout_ms=self.settings.max_wait_ms + self.exchange.patience.request_ms,
-            wait_ms=self.settings.max_wait_ms,
+            timeout_ms=wait_ms + self.exchange.patience.request_ms,
+            wait_ms=wait_ms,
         )
 
     def _fetched(

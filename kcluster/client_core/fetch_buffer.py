@@ -30,9 +30,8 @@ class FetchBuffer:
         """Partitions in which `take` has found records that cannot be decoded, with the reason.
         Their position is that of these records. The caller removes them."""
         self.search: Search | None = None
-        """With a search, `take` returns only its matches, and only `buffer_bytes` is a bound. A
-        search takes thousands of records at once. If their partition were left out of the next
-        request, the broker would hold that for `max_wait_ms` when the others are at their end."""
+        """With a search, `take` returns only its matches, and only `buffer_bytes` is a bound,
+        because a search takes thousands of records at once."""
         self._settings = settings
         self._half_bytes = max(1, settings.buffer_bytes // 2)
         self._ready: OrderedDict[TopicPartition, AssignedPartition] = OrderedDict()

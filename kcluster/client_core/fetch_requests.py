@@ -20,6 +20,7 @@ from kcluster.wire.messages.list_offsets import (
 def fetch_request(
     states: Iterable[AssignedPartition],
     max_bytes: int,
+    wait_ms: int,
     exchange: Exchange,
     settings: ConsumerSettings,
 ) -> FetchRequest:
@@ -29,7 +30,7 @@ def fetch_request(
     passed over most often come first. A topic can therefore be named more than once."""
     in_turn = sorted(states, key=lambda state: -state.passed_over)
     return FetchRequest(
-        max_wait_ms=settings.max_wait_ms,
+        max_wait_ms=wait_ms,
         min_bytes=settings.min_bytes,
         max_bytes=max_bytes,
         isolation_level=isolation_number(settings.isolation_level),

@@ -363,3 +363,34 @@ def test_an_old_message_format_is_reported_after_the_records_before_it(size: int
     [(tp, error)] = core.problems
     assert (tp, error.code) == (TP, ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT)
     assert "offset 3 have an old message format" in str(error) and "Kafka 0.11" in str(error)
+
+
+def beside_an_empty_partition() -> tuple[ClusterOfLists, ConsumerCore]:
+    """The leader of 300 records also has an empty partition. The buffer takes six records."""
+    cluster, core = filled(batches=100), consumer(buffer_records=6, max_wait_ms=2000)
+    cluster.create("empty", 1)
+    for topic in ("orders", "empty"):
+        core.assign(topic, None, From(), 0)
+    while core.positions().get(TP, 0) < 6:
+        cluster.step(core)
+    return cluster, core
+
+
+def test_an_empty_partition_does_not_hold_up_one_whose_buffer_was_full() -> None:
+    cluster, core = beside_an_empty_partition()
+    count = 0
+    while (count := count + len(core.take(2))) < 290:
+        cluster.step(core)
+    assert cluster.now_ms < 2000
+
+
+def test_beside_a_full_buffer_new_records_arrive_soon_with_few_requests() -> None:
+    cluster, core = beside_an_empty_partition()
+    empty, asked = TopicPartition("empty", 0), len(cluster.asked)
+    while cluster.now_ms < 1000:
+        cluster.step(core)
+    assert len(cluster.asked) - asked <= 12
+    cluster.logs[empty].add(Record(b"new"))
+    while core.positions()[empty] < 1:
+        cluster.step(core)
+    assert cluster.now_ms < 1200
