@@ -80,7 +80,9 @@ class ProducerCore:
         self._is_idempotent = self.settings.is_idempotent and self.settings.acks == -1
         self.transactions: ProducerTransactions | None = None
         """None for a producer without `transactional_id`."""
-        self._id: IdempotentId | ProducerTransactions = IdempotentId(exchange, self._resume)
+        self._id: IdempotentId | ProducerTransactions = IdempotentId(
+            exchange, self._resume, self._give_up_unsent
+        )
         if self.settings.transactional_id is not None:
             self._id = self.transactions = ProducerTransactions(
                 exchange, self.settings, self._resume
@@ -193,7 +195,7 @@ class ProducerCore:
         """Send the batches that are ready, and give up those whose deadline is over."""
         transactions = self.transactions
         if transactions is not None and transactions.drops_records and self.buffered_bytes:
-            self._drop_unsent()
+            self._give_up_unsent(ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted")
         if self._unplaced:
             self._place_waiting(now_ms)
         ready: dict[int, list[PartitionState]] = {}
@@ -531,10 +533,9 @@ class ProducerCore:
             self._id.renew()
         self._ended(batch, Failed(*state.tp, batch.count, code, message))
 
-    def _drop_unsent(self) -> None:
-        """Give up the records of a transaction that will be aborted, except batches in flight. An
-        EndTxn request that overtook these could leave their partitions in an open transaction."""
-        code, message = ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted"
+    def _give_up_unsent(self, code: ErrorCode, message: str) -> None:
+        """Give up all records, except batches in flight. In a transaction, an EndTxn request that
+        overtook these could leave their partitions in an open transaction."""
         for topic in sorted(self._unplaced):
             self._fail_waiting(topic, code, message)
         for state in self._partitions:

@@ -11,10 +11,13 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from kcluster.client_core.exchange import Exchange
-from kcluster.errors import ErrorCode
+from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
 INIT_PRODUCER_ID_VERSION: Final = 5
+
+NO_ACL: Final = "no ACL allows its user to write to any topic"
+"""A producer id needs WRITE on some topic, or IDEMPOTENT_WRITE on the cluster (KIP-679)."""
 
 
 class ProducerId(NamedTuple):
@@ -26,11 +29,18 @@ NO_PRODUCER: Final = ProducerId(-1, -1)
 
 
 class IdempotentId:
-    def __init__(self, exchange: Exchange, pump: Callable[[int], None]) -> None:
-        """`pump(now_ms)` is called when `current` is known, or when `ask` can be called again."""
+    def __init__(
+        self,
+        exchange: Exchange,
+        pump: Callable[[int], None],
+        refused: Callable[[ErrorCode, str], None],
+    ) -> None:
+        """`pump(now_ms)` is called when `current` is known, or when `ask` can be called again.
+        `refused(code, message)` is called after an error that is not retriable."""
         self.current = NO_PRODUCER
         self._exchange = exchange
         self._pump = pump
+        self._refused = refused
         self._is_asking = False
         self._ask_at_ms = 0
 
@@ -54,8 +64,14 @@ class IdempotentId:
 
     def _answered(self, response: InitProducerIdResponse | None, now_ms: int) -> None:
         self._is_asking = False
-        if response is None or response.error_code:
-            code = ErrorCode.NONE if response is None else ErrorCode(response.error_code)
+        code = ErrorCode.NONE if response is None else ErrorCode(response.error_code)
+        if code and code not in RETRIABLE:
+            # Java's producer, too, fails its records (TransactionManager.InitProducerIdHandler).
+            self._exchange.waits.end("a producer id")
+            why = NO_ACL if code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED else code.name
+            self._refused(code, f"the producer gets no producer id: {why}")
+            return
+        if response is None or code:
             waited_ms = self._exchange.waits.note("a producer id", now_ms, code)
             self._exchange.try_another()
             self._ask_at_ms = now_ms + self._exchange.patience.pause_ms(waited_ms)

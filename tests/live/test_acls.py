@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Iterator
 from typing import Any
@@ -18,6 +19,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from kcluster.client import ApiError, AsyncProducer, ErrorCode, Producer
 from kcluster.supervisor_client.requests import any_broker
 from tests.live import rights_table
 from tests.live.conftest import LiveCluster
@@ -83,6 +85,24 @@ def test_a_client_may_do_what_the_commands_allow(guarded: LiveCluster) -> None:
     acl("add", "--deny-principal", ME, "--operation", "Write", "--topic", topic)
     with pytest.raises(KafkaException):
         write(guarded, topic, 1)
+
+
+def test_a_producer_that_may_write_nowhere_is_refused_at_once(guarded: LiveCluster) -> None:
+    topic = guarded.topic()
+    acl("add", "--allow-principal", ME, "--operation", "Describe", "--topic", topic)
+
+    async def send() -> None:
+        async with AsyncProducer(guarded.bootstrap) as producer:
+            await producer.wait(await producer.send(topic, b"x"), 5)
+
+    with pytest.raises(ApiError, match="no ACL allows its user to write"):
+        asyncio.run(send())
+    with Producer(guarded.bootstrap) as producer:
+        with pytest.raises(ApiError) as refused:
+            producer.wait(producer.send(topic, b"refused"), 5)
+        assert refused.value.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        acl("add", "--allow-principal", ME, "--producer", "--topic", topic)
+        assert producer.wait(producer.send(topic, b"allowed"), 5).offset == 0
 
 
 def test_acls_are_listed_explained_and_removed(guarded: LiveCluster) -> None:
