@@ -62,7 +62,11 @@ def refusal(code: ErrorCode, message: str, topic: str, at: str) -> UsageError:
                 code.name,
                 f"kcluster topic alter {topic} -X max.message.bytes=...{at}",
             )
-        case ErrorCode.TOPIC_AUTHORIZATION_FAILED | ErrorCode.GROUP_AUTHORIZATION_FAILED:
+        case (
+            ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode.GROUP_AUTHORIZATION_FAILED
+            | ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        ):
             return UsageError(
                 message.replace(code.name, "access is denied"),
                 f"{code.name}: no ACL allows this to the user, or one denies it",
