@@ -8,16 +8,15 @@ import select
 import signal
 import sys
 import time
-import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from types import FrameType
+from contextlib import AbstractContextManager, contextmanager, suppress
 
 import typer
 
 from kcluster.cli import output, records
 from kcluster.cli.jsonl import Input
 from kcluster.cli.signal_handlers import handling
+from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
 from kcluster.command_hints import naming
@@ -30,8 +29,8 @@ CHUNK_BYTES = 1 << 18
 INPUT_CHECK_MS = 10
 """How often the input is checked for new data while records are in flight."""
 
-INTERRUPT_CHECK_S = 0.1
-"""While there is no input, the sender checks this often whether Ctrl-C was pressed."""
+FAILURE_CHECK_S = 0.1
+"""While there is no input, the sender checks this often whether its producer has failed."""
 
 RESULT_CHECK_RECORDS = 200
 """How often the results of sent records are checked for errors, in records."""
@@ -62,7 +61,9 @@ class _RecordRefused(Exception):
 
 
 class Sender:
-    """Sends records at the requested rate, and counts those that are acknowledged."""
+    """Sends records at the requested rate, and counts those that are acknowledged.
+
+    The methods that count are `uninterrupted`, so that the report after Ctrl-C is exact."""
 
     def __init__(
         self,
@@ -90,24 +91,11 @@ class Sender:
         self._outcome = Outcome.ABORTED
         """What has become of the transaction, if the settings have a transactional id."""
 
-    @contextmanager
-    def handling_signals(self) -> Iterator[None]:
-        """In the block, Ctrl-C raises KeyboardInterrupt only where no record or count gets lost."""
-        is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN
-        numbers = [] if is_ignored else [signal.SIGINT]
-        if self._settings.transactional_id is not None:
-            # These, too, abort the transaction, for which readers would otherwise wait.
-            numbers += [signal.SIGTERM, signal.SIGHUP]
-        with handling(numbers, self._on_signal):
-            yield
-
-    def _on_signal(self, _: int, frame: FrameType | None) -> None:
-        """The handler raises KeyboardInterrupt at once, unless a method of this sender or of its
-        producer is running. Then the producer keeps the exception until it is safe to raise."""
-        owners = (each.f_locals.get("self") for each, _ in traceback.walk_stack(frame))
-        if not any(each is self or each is self._producer for each in owners):
-            raise KeyboardInterrupt
-        self._producer._interrupt()
+    def handling_signals(self) -> AbstractContextManager[None]:
+        """In the block, SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers
+        would otherwise wait for it."""
+        numbers = [] if self._settings.transactional_id is None else [signal.SIGTERM, signal.SIGHUP]
+        return handling(numbers, signal.default_int_handler)
 
     @contextmanager
     def in_transaction(self, *, aborts: bool) -> Iterator[None]:
@@ -133,11 +121,16 @@ class Sender:
         while not select.select([descriptor], [], [], 0)[0]:
             if self._producer.is_idle:
                 self._producer._raise_failure()
-                select.select([descriptor], [], [], INTERRUPT_CHECK_S)
+                select.select([descriptor], [], [], FAILURE_CHECK_S)
             else:
-                self._take(self._producer.poll(INPUT_CHECK_MS))
+                self._poll(INPUT_CHECK_MS)
         return os.read(descriptor, CHUNK_BYTES)
 
+    @uninterrupted
+    def _poll(self, timeout_ms: int) -> None:
+        self._take(self._producer.poll(timeout_ms))
+
+    @uninterrupted
     def send(
         self, record: Input, key: bytes | None, headers: list[Header], partition: int | None
     ) -> None:
@@ -167,7 +160,7 @@ class Sender:
         if self._pause_s:
             self._due += self._pause_s
             while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
-                self._take(self._producer.poll(left_ms))
+                self._poll(left_ms)
         elif self._sent % RESULT_CHECK_RECORDS == 0:
             self._take(self._producer.take())
 
@@ -217,6 +210,7 @@ class Sender:
         hint = naming("transaction describe", self._settings.transactional_id or "", self._at)
         return UsageError(str(problem), problem.code.name, hint)
 
+    @uninterrupted
     def _flush(self) -> None:
         """Wait until all records are acknowledged. UsageError if one is refused, or if the brokers
         do not answer in time."""

@@ -16,6 +16,9 @@ AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines
 
     producer, consumer, admin, asynchronous   the public classes
     producer_calls, consumer_calls            what both kinds of producers and consumers share
+    admin_calls                               the same for Admin and AsyncAdmin
+    generated                                 the methods and coroutines that wait
+    interrupts                                holds back KeyboardInterrupt until it does no harm
     share_consumer, async_share_consumer      members of share groups; `share_calls` is their base
     transactions                              the transactions of both kinds of producers
     running                                   the base of all clients, and how their methods wait
@@ -44,67 +47,103 @@ if TYPE_CHECKING:
     from kcluster.client.async_share_consumer import AsyncShareConsumer
     from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
     from kcluster.client.consumer import Consumer
+    from kcluster.client.driver import Arrived, Lost, Transport
     from kcluster.client.producer import Producer
     from kcluster.client.security import ClientSecurity
     from kcluster.client.share_consumer import ShareConsumer
-    from kcluster.client_core.consumer import Consumed, ConsumerSettings
+    from kcluster.client.transactions import AsyncTransaction, Transaction
+    from kcluster.client_core.admin import Ask, Operation, Pause
+    from kcluster.client_core.consumer_settings import ConsumerSettings
+    from kcluster.client_core.deliveries import Delivered, Delivery, Failed
+    from kcluster.client_core.exchange import Patience
+    from kcluster.client_core.group_consumer import Assigned, Revoked
     from kcluster.client_core.membership import MembershipSettings
-    from kcluster.client_core.places import From, Place
-    from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
+    from kcluster.client_core.places import Consumed, From, Place, Progress
+    from kcluster.client_core.producer_settings import ProducerSettings
+    from kcluster.client_core.results import (
+        Broker,
+        ClusterDescription,
+        Config,
+        CreatedTopic,
+        Election,
+        Group,
+        GroupListing,
+        GroupMember,
+        GroupOffset,
+        Offset,
+        OpenTransaction,
+        Partition,
+        Topic,
+        TransactionDescription,
+        TransactionListing,
+    )
     from kcluster.client_core.share_consumer import ShareSettings
     from kcluster.client_core.share_records import Acknowledged, Acquired, Outcome
     from kcluster.errors import (
         ApiError,
+        ArgumentError,
         AuthenticationFailed,
         ErrorCode,
         ProducerFailed,
         ProducerFenced,
         TransactionAborted,
+        UsageError,
     )
     from kcluster.model import TopicPartition
+    from kcluster.wire.compression import Compression
+    from kcluster.wire.message import Message
     from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+    from kcluster.wire.records import Header, Record
 
 __all__ = [
-    "AcknowledgeType", "Acknowledged", "Acquired", "Admin", "ApiError", "AsyncAdmin",
-    "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer", "AuthenticationFailed",
-    "ClientSecurity", "Consumed", "Consumer", "ConsumerSettings", "Delivered", "Delivery",
-    "ErrorCode", "Failed", "From", "MembershipSettings", "Outcome", "Place", "Producer",
-    "ProducerFailed", "ProducerFenced", "ProducerSettings", "ShareConsumer", "ShareSettings",
-    "TopicPartition", "TransactionAborted",
+    "AcknowledgeType", "Acknowledged", "Acquired", "Admin", "ApiError", "ArgumentError", "Arrived",
+    "Ask", "Assigned", "AsyncAdmin", "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer",
+    "AsyncTransaction", "AuthenticationFailed", "Broker", "ClientSecurity", "ClusterDescription",
+    "Compression", "Config", "Consumed", "Consumer", "ConsumerSettings", "CreatedTopic",
+    "Delivered", "Delivery", "Election", "ErrorCode", "Failed", "From", "Group", "GroupListing",
+    "GroupMember", "GroupOffset", "Header", "Lost", "MembershipSettings", "Message", "Offset",
+    "OpenTransaction", "Operation", "Outcome", "Partition", "Patience", "Pause", "Place",
+    "Producer", "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record",
+    "Revoked", "ShareConsumer", "ShareSettings", "Topic", "TopicPartition", "Transaction",
+    "TransactionAborted", "TransactionDescription", "TransactionListing", "Transport", "UsageError",
 ]  # fmt: skip
 
-_MODULES: Final = {
-    "Admin": "kcluster.client.admin",
-    "AsyncAdmin": "kcluster.client.asynchronous",
-    "AsyncConsumer": "kcluster.client.asynchronous",
-    "AsyncProducer": "kcluster.client.asynchronous",
-    "ClientSecurity": "kcluster.client.security",
-    "Consumer": "kcluster.client.consumer",
-    "Producer": "kcluster.client.producer",
-    "Consumed": "kcluster.client_core.places",
-    "From": "kcluster.client_core.places",
-    "Place": "kcluster.client_core.places",
-    "ConsumerSettings": "kcluster.client_core.consumer",
-    "MembershipSettings": "kcluster.client_core.membership",
-    "Delivered": "kcluster.client_core.deliveries",
-    "Delivery": "kcluster.client_core.deliveries",
-    "Failed": "kcluster.client_core.deliveries",
-    "ProducerSettings": "kcluster.client_core.producer",
-    "ShareConsumer": "kcluster.client.share_consumer",
-    "AsyncShareConsumer": "kcluster.client.async_share_consumer",
-    "ShareSettings": "kcluster.client_core.share_consumer",
-    "Acquired": "kcluster.client_core.share_records",
-    "Acknowledged": "kcluster.client_core.share_records",
-    "Outcome": "kcluster.client_core.share_records",
-    "AcknowledgeType": "kcluster.wire.messages.share_acknowledge",
-    "ApiError": "kcluster.errors",
-    "AuthenticationFailed": "kcluster.errors",
-    "ErrorCode": "kcluster.errors",
-    "ProducerFailed": "kcluster.errors",
-    "ProducerFenced": "kcluster.errors",
-    "TransactionAborted": "kcluster.errors",
-    "TopicPartition": "kcluster.model",
+_NAMES: Final = {
+    "client.admin": "Admin",
+    "client.async_share_consumer": "AsyncShareConsumer",
+    "client.asynchronous": "AsyncAdmin AsyncConsumer AsyncProducer",
+    "client.consumer": "Consumer",
+    "client.driver": "Arrived Lost Transport",
+    "client.producer": "Producer",
+    "client.security": "ClientSecurity",
+    "client.share_consumer": "ShareConsumer",
+    "client.transactions": "AsyncTransaction Transaction",
+    "client_core.admin": "Ask Operation Pause",
+    "client_core.consumer_settings": "ConsumerSettings",
+    "client_core.deliveries": "Delivered Delivery Failed",
+    "client_core.exchange": "Patience",
+    "client_core.group_consumer": "Assigned Revoked",
+    "client_core.membership": "MembershipSettings",
+    "client_core.places": "Consumed From Place Progress",
+    "client_core.producer_settings": "ProducerSettings",
+    "client_core.results": (
+        "Broker ClusterDescription Config CreatedTopic Election Group GroupListing GroupMember"
+        " GroupOffset Offset OpenTransaction Partition Topic TransactionDescription"
+        " TransactionListing"
+    ),
+    "client_core.share_consumer": "ShareSettings",
+    "client_core.share_records": "Acknowledged Acquired Outcome",
+    "errors": (
+        "ApiError ArgumentError AuthenticationFailed ErrorCode ProducerFailed ProducerFenced"
+        " TransactionAborted UsageError"
+    ),
+    "model": "TopicPartition",
+    "wire.compression": "Compression",
+    "wire.message": "Message",
+    "wire.messages.share_acknowledge": "AcknowledgeType",
+    "wire.records": "Header Record",
 }
+_MODULES: Final = {name: f"kcluster.{at}" for at, names in _NAMES.items() for name in names.split()}
 """The module of each public name. A module is imported when one of its names is first used, so that
 a command that only needs `Admin` starts without loading the producer."""
 

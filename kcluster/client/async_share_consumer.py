@@ -12,13 +12,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from kcluster.client.driver import Transport
-from kcluster.client.in_event_loop import AsyncRunner
+from kcluster.client.generated.async_share_consumer import AsyncShareConsumerMethods
 from kcluster.client.running import Timeout
-from kcluster.client.share_calls import ShareCalls
 from kcluster.client_core.share_records import Acquired
 
 
-class AsyncShareConsumer(ShareCalls, AsyncRunner):
+class AsyncShareConsumer(AsyncShareConsumerMethods):
     """`kcluster.client.ShareConsumer` for asyncio: the same arguments and methods. `poll`, `commit`
     and `close` are to be awaited."""
 

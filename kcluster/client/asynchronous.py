@@ -23,12 +23,13 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, TypeVar
 
-from kcluster.client.admin import AdminCalls
-from kcluster.client.arguments import checked
-from kcluster.client.consumer_calls import ConsumerCalls
+from kcluster.client.consumer_calls import LOOP_RECORDS
 from kcluster.client.driver import Transport
-from kcluster.client.in_event_loop import AsyncRunner
-from kcluster.client.producer_calls import SEND, ProducerCalls
+from kcluster.client.generated.async_admin import AsyncAdminMethods
+from kcluster.client.generated.async_consumer import AsyncConsumerMethods
+from kcluster.client.generated.async_producer import AsyncProducerMethods
+from kcluster.client.interrupts import HELD, leave_shield, public, shielded
+from kcluster.client.producer_calls import SEND
 from kcluster.client.transactions import AsyncTransaction, initialize, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
@@ -40,7 +41,7 @@ from kcluster.wire.records import Header
 T = TypeVar("T")
 
 
-class AsyncProducer(ProducerCalls, AsyncRunner):
+class AsyncProducer(AsyncProducerMethods):
     """`kcluster.client.Producer` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncProducer:
@@ -63,13 +64,14 @@ class AsyncProducer(ProducerCalls, AsyncRunner):
         """A transaction, to be used with `async with`. See `Producer.transaction`."""
         return AsyncTransaction(self, self._run)
 
-    @checked
+    @public
     async def send_offsets(self, consumer: AsyncConsumer) -> None:
         """Commit the offsets of a consumer with the open transaction. See
         `Producer.send_offsets`."""
         await consumer._run(consumer._prepare_offsets(self._aborted_s))
         await self._run(send_offsets(self, consumer))
 
+    @shielded
     async def send(
         self,
         topic: str,
@@ -103,13 +105,13 @@ class AsyncProducer(ProducerCalls, AsyncRunner):
             on_delivery=on_delivery,
         )
         self._send_soon()
-        return delivery
+        return leave_shield(delivery) if HELD else delivery
 
     def _after_step(self) -> None:
         self._call_back()
 
 
-class AsyncConsumer(ConsumerCalls, AsyncRunner):
+class AsyncConsumer(AsyncConsumerMethods):
     """`kcluster.client.Consumer` for asyncio: the same arguments, and methods to be awaited.
 
     Heartbeats are sent whenever the program awaits anything. `on_assigned`, `on_revoked` and
@@ -127,15 +129,18 @@ class AsyncConsumer(ConsumerCalls, AsyncRunner):
         await self.close()
 
     async def __aiter__(self) -> AsyncIterator[Consumed]:
-        """Yields records, and never ends."""
+        """Yields records, and never ends. See `Consumer.__iter__`."""
         while True:
-            for consumed in await self.poll():
+            self._rest = iter(await self.poll(limit=LOOP_RECORDS))
+            for consumed in self._rest:
                 yield consumed
 
     async def read_to_end(self) -> AsyncIterator[Consumed]:
         """Yields the records that existed when the partitions were assigned, then ends."""
+        self._give_back_rest()
         while not self.is_at_end:
-            for consumed in await self.poll(stops_at_end=True):
+            self._rest = iter(await self.poll(limit=LOOP_RECORDS, stops_at_end=True))
+            for consumed in self._rest:
                 yield consumed
 
     async def close(self) -> None:
@@ -146,7 +151,7 @@ class AsyncConsumer(ConsumerCalls, AsyncRunner):
             self._close()
 
 
-class AsyncAdmin(AdminCalls, AsyncRunner):
+class AsyncAdmin(AsyncAdminMethods):
     """`kcluster.client.Admin` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncAdmin:
@@ -156,12 +161,12 @@ class AsyncAdmin(AdminCalls, AsyncRunner):
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
-    @checked
+    @public
     async def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
         """Run an operation of your own: a generator like those in `client_core/operations.py`."""
         return await self._run(self._do(operation, timeout_ms))
 
-    @checked
+    @public
     async def ask(
         self, request: Message, broker: int | None = None, version: int | None = None
     ) -> Any:

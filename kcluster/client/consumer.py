@@ -17,13 +17,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcluster.client.consumer_calls import ConsumerCalls
+from kcluster.client.consumer_calls import LOOP_RECORDS
 from kcluster.client.driver import Transport
-from kcluster.client.in_threads import OneThreadRunner
+from kcluster.client.generated.consumer import ConsumerMethods
+from kcluster.client.interrupts import uninterrupted
 from kcluster.client_core.consumer import Consumed
 
 
-class Consumer(ConsumerCalls, OneThreadRunner):
+class Consumer(ConsumerMethods):
     """Reads records of topics.
 
     With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
@@ -37,24 +38,37 @@ class Consumer(ConsumerCalls, OneThreadRunner):
     def __enter__(self) -> Consumer:
         return self
 
+    @uninterrupted
     def __exit__(self, *_: object) -> None:
         self.close()
 
     def __iter__(self) -> Iterator[Consumed]:
-        """Yields records, and never ends."""
-        while True:
-            yield from self.poll()
+        """Yields records, and never ends. After `break` or an exception, the records that the
+        loop has not reached are not committed, and come with the next loop or `poll`."""
+        return self._loop(stops_at_end=False)
+
+    def _loop(self, *, stops_at_end: bool) -> Iterator[Consumed]:
+        self._give_back_rest()
+        while not (stops_at_end and self.is_at_end):
+            # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
+            self._rest = self.poll(limit=LOOP_RECORDS, stops_at_end=stops_at_end)
+            self._rest = iter(self._rest)
+            yield from self._rest
 
     @contextmanager
     def _using(self) -> Iterator[None]:
-        with self._in_this_thread(), self._lock:
-            yield
+        self._claim()
+        try:
+            with self._lock:
+                yield
+        finally:
+            self._thread.release()
 
     def read_to_end(self) -> Iterator[Consumed]:
         """Yields the records that existed when the partitions were assigned, then ends."""
-        while not self.is_at_end:
-            yield from self.poll(stops_at_end=True)
+        return self._loop(stops_at_end=True)
 
+    @uninterrupted
     def close(self) -> None:
         """Commit what has been processed, leave the group and close the connections."""
         if self._is_closed or self._is_copy:

@@ -7,6 +7,7 @@ Those that wait are generators; see `running.py`. The others use the state machi
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar
@@ -15,7 +16,8 @@ from kcluster import clock
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
-from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting, WaitingMethod
+from kcluster.client.interrupts import call_program, public, uninterrupted
+from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
@@ -35,6 +37,9 @@ BEGINNING: Final = From()
 COMMIT_S: Final = 30.0
 """Default timeout of `commit`."""
 
+LOOP_RECORDS: Final = 500
+"""How many records a loop over a consumer takes at a time."""
+
 Callback = Callable[[list[TopicPartition]], None]
 
 T = TypeVar("T")
@@ -47,6 +52,8 @@ class ConsumerCalls(Runner):
     _is_calling_back = False
     _taken_s: tuple[float, float] | None = None
     """When `poll` returned the first and the last records that no transaction has committed."""
+    _rest: Iterable[Consumed] = ()
+    """The records of the last `poll` that a loop over this consumer has not yielded yet."""
 
     @checked
     def __init__(
@@ -121,7 +128,7 @@ class ConsumerCalls(Runner):
 
     # --- partitions and positions
 
-    @checked
+    @public
     def assign(
         self, topic: str, partitions: list[int] | None = None, start: From = BEGINNING
     ) -> None:
@@ -139,29 +146,32 @@ class ConsumerCalls(Runner):
             self._core.reader.assign(topic, partitions, start, self._now_ms())
             self._send_soon()
 
-    @checked
+    @public
     def seek(self, tp: TopicPartition, start: From) -> None:
         """Continue reading a partition at `start`. Records that were fetched and not returned by
         `poll` yet are dropped."""
         with self._using():
             self._check(tp)
+            self._give_back_rest()
             (self._core.group or self._core.reader).seek(tp, start)
             self._send_soon()
 
+    @uninterrupted
     def rewind(self) -> None:
         """Return the records again that `poll` has returned since the last committed transaction.
         Call this after a transaction with `Producer.send_offsets` was aborted."""
         with self._using():
             self._taken_s = None
+            self._give_back_rest()
             self._core.rewind()
             self._send_soon()
 
-    @checked
+    @public
     def pause(self, *partitions: TopicPartition) -> None:
         """Stop returning records of these partitions from `poll`, until `resume` is called."""
         self._set_paused(partitions, is_paused=True)
 
-    @checked
+    @public
     def resume(self, *partitions: TopicPartition) -> None:
         """Return records of these paused partitions again."""
         self._set_paused(partitions, is_paused=False)
@@ -174,7 +184,9 @@ class ConsumerCalls(Runner):
             self._send_soon()
 
     @property
+    @uninterrupted
     def paused(self) -> set[TopicPartition]:
+        """The partitions for which `pause` was called, and `resume` not yet."""
         with self._using():
             return self._core.reader.paused
 
@@ -187,12 +199,14 @@ class ConsumerCalls(Runner):
                 2,
             )
 
+    @uninterrupted
     def positions(self) -> dict[TopicPartition, int]:
         """The offset of the next record that `poll` returns, by partition; -1 while unknown."""
         with self._using():
             return self._core.reader.next_offsets()
 
     @property
+    @uninterrupted
     def assignment(self) -> list[TopicPartition]:
         """The partitions that this consumer reads, sorted."""
         group = self._core.group
@@ -201,6 +215,7 @@ class ConsumerCalls(Runner):
             return sorted(held)
 
     @property
+    @uninterrupted
     def is_at_end(self) -> bool:
         """Whether `poll` has returned all records that existed when the partitions were
         assigned."""
@@ -209,12 +224,13 @@ class ConsumerCalls(Runner):
                 return self._core.group.is_at_end()
             return not self._core.reader.has_records and self._core.reader.is_at_end()
 
+    @uninterrupted
     def progress(self) -> dict[TopicPartition, Progress]:
         """How far `poll` has come in each partition in which reading has begun."""
         with self._using():
             return self._core.reader.progress()
 
-    @checked
+    @public
     def search(
         self,
         text: str,
@@ -231,6 +247,7 @@ class ConsumerCalls(Runner):
         with self._using():
             self._core.reader.buffer.search = search
 
+    @uninterrupted
     def take_deleted(self) -> dict[TopicPartition, int]:
         """How many records of each partition were skipped since the last call, because they were
         deleted before this consumer or its group had read them. Gaps between offsets count, too."""
@@ -239,9 +256,14 @@ class ConsumerCalls(Runner):
             deleted, reader.deleted = reader.deleted, {}
             return deleted
 
+    def _give_back_take_deleted(self, deleted: dict[TopicPartition, int]) -> None:
+        with self._lock:
+            reader = self._core.reader
+            reader.deleted = dict(Counter(reader.deleted) + Counter(deleted))
+
     # --- progress, rebalances
 
-    @checked
+    @public
     def done(self, taken: Iterable[Consumed]) -> None:
         """Mark these records, and all before them in their partitions, as processed.
 
@@ -251,6 +273,7 @@ class ConsumerCalls(Runner):
             with self._using():
                 self._core.group.done(taken)
 
+    @uninterrupted
     def take_events(self) -> list[Assigned | Revoked]:
         """The partitions that the group assigned and revoked since the last call."""
         group = self._core.group
@@ -260,6 +283,9 @@ class ConsumerCalls(Runner):
                 group.events = []
             events, self._events = self._events, []
             return events
+
+    def _give_back_take_events(self, events: list[Assigned | Revoked]) -> None:
+        self._events[:0] = events
 
     def _call_back(self) -> None:
         """Call `on_revoked`, `on_assigned` and `on_lost`, and give up revoked partitions. The
@@ -279,7 +305,7 @@ class ConsumerCalls(Runner):
                 with self._using():
                     group.done_all()
             if self._on_revoked is not None:
-                self._on_revoked(list(revoking))
+                call_program([(self._on_revoked, list(revoking))])
             with self._using():
                 group.revoke_now(self._now_ms(), revoking)
         while group.events:
@@ -287,14 +313,13 @@ class ConsumerCalls(Runner):
             self._events = [*self._events[-EVENTS_MAX:], event]
             if isinstance(event, Assigned):
                 if self._on_assigned is not None and event.partitions:
-                    self._on_assigned(list(event.partitions))
+                    call_program([(self._on_assigned, list(event.partitions))])
             elif event.is_lost and self._on_lost is not None:
-                self._on_lost(list(event.partitions))
+                call_program([(self._on_lost, list(event.partitions))])
 
     # --- waiting
 
-    @WaitingMethod
-    def poll(
+    def _waiting_poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
     ) -> Waiting[list[Consumed]]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
@@ -306,6 +331,8 @@ class ConsumerCalls(Runner):
         deadline = Timeout(timeout_ms)
         core = self._core
         group, reader = core.group, core.reader
+        if self._rest:
+            self._give_back_rest()
         if group is not None:
             if self._auto_commit:
                 group.done_all()
@@ -330,11 +357,22 @@ class ConsumerCalls(Runner):
             yield deadline.wait_ms()
             yield CALLBACKS
 
+    def _give_back_poll(self, taken: list[Consumed]) -> None:
+        """The program has not got these records, so the next `poll` returns them."""
+        with self._lock:
+            (self._core.group or self._core.reader).give_back(taken)
+
+    @uninterrupted
+    def _give_back_rest(self) -> None:
+        """Take back the records that a loop has not reached, so that they are neither skipped nor
+        committed. The loop may have been left; if not, it polls again."""
+        rest, self._rest = list(self._rest), ()
+        self._give_back_poll(rest)
+
     def _ask(self, operation: Operation[T]) -> Waiting[T]:
         return self._result(self._core.admin, operation, OPERATION_MS)
 
-    @WaitingMethod
-    def commit(
+    def _waiting_commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
     ) -> Waiting[None]:
         """Commit offsets for the group, and return when they are committed.
@@ -343,6 +381,7 @@ class ConsumerCalls(Runner):
         records that `poll` has returned are committed. Raises ApiError when the group refuses, for
         example because a partition now belongs to another member."""
         group_id, group = self._group_id(), self._core.group
+        self._give_back_rest()
         if group is None:
             wanted = dict(self.positions() if offsets is None else offsets)
             yield from self._ask(
@@ -379,6 +418,7 @@ class ConsumerCalls(Runner):
         """Make sure that a transaction can commit the offsets of this consumer. `aborted_s`: when
         the last transaction of its producer was aborted."""
         self._group_id()
+        self._give_back_rest()
         group, taken_s = self._core.group, self._taken_s
         if taken_s is not None and taken_s[0] < aborted_s < taken_s[1]:
             raise UsageError(
@@ -415,8 +455,7 @@ class ConsumerCalls(Runner):
         self._taken_s = None
         self._core.settled(offsets)
 
-    @WaitingMethod
-    def committed(
+    def _waiting_committed(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The offsets that the group has committed, for these partitions or for all.
@@ -436,13 +475,11 @@ class ConsumerCalls(Runner):
             )  # fmt: skip
         return self._core.group_id
 
-    @WaitingMethod
-    def topics(self) -> Waiting[list[str]]:
+    def _waiting_topics(self) -> Waiting[list[str]]:
         """The names of all topics of the cluster, including internal ones."""
         return [each.name for each in (yield from self._ask(operations.topics(internal=True)))]
 
-    @WaitingMethod
-    def offsets_for_time(
+    def _waiting_offsets_for_time(
         self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The offset of the first record with this timestamp or a later one, by partition.
@@ -450,15 +487,13 @@ class ConsumerCalls(Runner):
         `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
         return (yield from self._offsets(timestamp_ms, partitions))
 
-    @WaitingMethod
-    def beginnings(
+    def _waiting_beginnings(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The log start offset of these partitions, or of the assigned ones."""
         return (yield from self._offsets(operations.EARLIEST, partitions))
 
-    @WaitingMethod
-    def ends(
+    def _waiting_ends(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the
@@ -473,14 +508,14 @@ class ConsumerCalls(Runner):
         found = yield from self._ask(operations.offsets(wanted, at, isolation_level))
         return {tp: each.offset for tp, each in found.items()}
 
-    @WaitingMethod
-    def leave(self) -> Waiting[None]:
+    def _waiting_leave(self) -> Waiting[None]:
         """Commit the offsets of processed records and leave the group.
 
         Returns when the coordinator has confirmed it, or after `leave_ms` without an answer."""
         group = self._core.group
         if group is None:
             return
+        self._give_back_rest()
         if self._auto_commit:
             group.done_all()
         group.leave(self._now_ms())

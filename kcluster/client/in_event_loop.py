@@ -2,16 +2,22 @@
 
 The event loop drives it whenever a socket is readable or a deadline has come, also while the
 program awaits something else. Then it wakes the methods that wait.
+
+An exception that `interrupts.py` holds is raised by the coroutine that was running. If that has not
+done so, or none was running, the event loop raises it between two of its callbacks.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TypeVar
 
 from kcluster import clock
+from kcluster.client import interrupts
 from kcluster.client.connect import refused
 from kcluster.client.driver import Transport
+from kcluster.client.interrupts import HELD, raise_held, shielded, wrap_handlers
 from kcluster.client.over_tcp import TcpTransport
 from kcluster.client.running import CALLBACKS, Runner, Waiting
 from kcluster.errors import AuthenticationFailed
@@ -40,6 +46,7 @@ class AsyncRunner(Runner):
         self._descriptor = transport.fileno()
         self._loop.add_reader(self._descriptor, self._step)
 
+    @shielded
     async def _connected(self) -> None:
         """Return when a broker has accepted a connection. When none does, this closes the client
         and raises UsageError."""
@@ -50,7 +57,9 @@ class AsyncRunner(Runner):
             self._close()
             raise
 
+    @shielded
     async def _run(self, waiting: Waiting[T]) -> T:
+        wrap_handlers()
         try:
             while True:
                 timeout_ms = next(waiting)
@@ -68,6 +77,8 @@ class AsyncRunner(Runner):
         if self._is_copy:
             raise not_here(self)
         has_changed = self._advance()
+        if HELD:
+            raise_held()
         if self._failure is not None:
             raise self._failure
         if self._refusal is not None:
@@ -92,6 +103,11 @@ class AsyncRunner(Runner):
             self._is_step_due = True
             self._loop.call_soon(self._step)
 
+    def _wake(self) -> None:
+        with contextlib.suppress(RuntimeError):  # The event loop is closed.
+            self._loop.call_soon_threadsafe(raise_held)
+
+    @shielded
     def _step(self) -> None:
         self._advance()
 
@@ -119,11 +135,11 @@ class AsyncRunner(Runner):
                 self._failure = failure
                 self._loop.remove_reader(self._descriptor)
             has_changed = True
-        self._after_step()
         self._arm()
         if has_changed:
             for waiter in self._waiters:
                 _wake(waiter)
+        self._after_step()
         return has_changed
 
     def _after_step(self) -> None:
@@ -145,6 +161,7 @@ class AsyncRunner(Runner):
             # and has to be set again.
             self._timer = self._loop.call_later(max(0.0005, min(wait_s)), self._due)
 
+    @shielded
     def _due(self) -> None:
         self._timer = None
         self._step()
@@ -161,6 +178,7 @@ class AsyncRunner(Runner):
             self._loop.remove_reader(self._descriptor)
             self._failure = RuntimeError("this client is closed")
         self._transport.close()
+        interrupts.closed(self)
 
 
 def _wake(waiter: asyncio.Future[None]) -> None:

@@ -13,6 +13,7 @@ The background thread sends what is due when the program is busy with other work
 work for the first time.
 
 A signal handler may call methods of a client that its thread is using. So all locks are reentrant.
+`interrupts.py` holds back the exception of a handler until the next wait.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from __future__ import annotations
 import queue
 import threading
 import weakref
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final, TypeVar
 
+from kcluster.client import interrupts
 from kcluster.client.driver import STEP_MS_MAX, Transport
+from kcluster.client.interrupts import HELD, raise_held, wrap_handlers
 from kcluster.client.running import CALLBACKS, Runner, Waiting
 from kcluster.errors import UsageError
 from kcluster.forks import not_here
@@ -68,8 +69,7 @@ class BlockingRunner(Runner):
         """Before this time, a new record has to wake a thread, because none would send it soon."""
         self._background: _Background | None = None
         self._failure: BaseException | None = None
-        """The background thread stores its error here, and `_interrupt` a KeyboardInterrupt. The
-        next method that waits raises it."""
+        """The background thread stores its error here. The next method that waits raises it."""
         self._is_closed = False
         self._was_forked = False
         self._is_usable = True
@@ -78,9 +78,10 @@ class BlockingRunner(Runner):
     # --- threads that are in a method
 
     def _run(self, waiting: Waiting[T]) -> T:
-        """Run a method to its end in this thread."""
+        """Run a method to its end in this thread. The caller is shielded from interrupts."""
         if self._is_copy:
             self._begin_anew()
+        wrap_handlers()
         try:
             while True:
                 with self._lock:
@@ -89,6 +90,8 @@ class BlockingRunner(Runner):
                     except StopIteration as end:
                         found: T = end.value
                         return found
+                    if HELD:
+                        raise_held()
                     drives = timeout_ms != CALLBACKS and self._drives(timeout_ms)
                 if drives:
                     self._step(int(timeout_ms))
@@ -117,12 +120,6 @@ class BlockingRunner(Runner):
             finally:
                 self._waiting -= 1
         return False
-
-    def _interrupt(self) -> None:
-        """A signal handler calls this to have KeyboardInterrupt raised between two steps. If the
-        handler raised it in a step, the client could lose a request or a response."""
-        self._failure = KeyboardInterrupt()
-        self._driver.wake()
 
     def _raise_failure(self) -> None:
         if self._failure is not None:
@@ -154,6 +151,7 @@ class BlockingRunner(Runner):
 
     def _serve(self) -> None:
         """Send and receive what is possible without waiting, or have the driving thread do it."""
+        wrap_handlers()
         with self._lock:
             drives = self._takes_over()
         if drives:
@@ -183,6 +181,7 @@ class BlockingRunner(Runner):
     def _look_soon(self) -> None:
         """Have the driving thread or the background thread look at the state machine now, because
         something is due earlier than it knows."""
+        wrap_handlers()
         with self._lock:
             self._alone_until_ms = 0
             if self._driven_by is not None:
@@ -262,10 +261,12 @@ class BlockingRunner(Runner):
                 self._waiting -= 1
             self._changed.notify_all()
         self._transport.close()
+        interrupts.closed(self)
 
     # --- child processes
 
     def forked(self) -> None:
+        """kcluster calls this in a forked child process. See `forks.Forkable`."""
         super().forked()
         self._is_usable = False
         self._lock = threading.RLock()
@@ -289,12 +290,15 @@ class OneThreadRunner(BlockingRunner):
         """Held by the thread that uses this consumer."""
 
     def _run(self, waiting: Waiting[T]) -> T:
-        with self._in_this_thread():
+        self._claim()
+        try:
             return super()._run(waiting)
+        finally:
+            self._thread.release()
 
-    @contextmanager
-    def _in_this_thread(self) -> Iterator[None]:
-        """Raises UsageError while another thread uses this consumer, as Java's consumer does."""
+    def _claim(self) -> None:
+        """Acquire `_thread`. Raises UsageError while another thread uses this consumer, as Java's
+        consumer does."""
         if self._is_copy:
             raise not_here(self)
         if not self._thread.acquire(blocking=False):
@@ -303,10 +307,6 @@ class OneThreadRunner(BlockingRunner):
                 f"another thread is using this {kind}", "one thread at a time can use a consumer",
                 f"create a {kind} for each thread", 2,
             )  # fmt: skip
-        try:
-            yield
-        finally:
-            self._thread.release()
 
 
 class _Background:

@@ -21,9 +21,9 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from kcluster import clock
-from kcluster.client.arguments import checked
 from kcluster.client.driver import Transport
-from kcluster.client.in_threads import BlockingRunner
+from kcluster.client.generated.producer import ProducerMethods
+from kcluster.client.interrupts import HELD, leave_shield, public, shielded, uninterrupted
 from kcluster.client.producer_calls import SEND, ProducerCalls
 from kcluster.client.running import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, initialize, send_offsets
@@ -39,7 +39,7 @@ SENDS_PER_STEP: Final = 500
 """`send` serves the sockets once in this number of calls."""
 
 
-class Producer(ProducerCalls, BlockingRunner):
+class Producer(ProducerMethods):
     """Writes records to a cluster.
 
     Used as a context manager, it calls `flush` at the end, and raises ApiError for the first failed
@@ -65,6 +65,7 @@ class Producer(ProducerCalls, BlockingRunner):
     def _is_busy(self) -> bool:
         return not self._core.is_idle
 
+    @uninterrupted
     def __enter__(self) -> Producer:
         try:
             self._run(initialize(self))
@@ -73,6 +74,10 @@ class Producer(ProducerCalls, BlockingRunner):
             raise
         return self
 
+    def _give_back_enter(self, _: Producer) -> None:
+        self.close()
+
+    @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if self._is_copy or self._is_closed:
             return  # The program has closed it, or it belongs to the parent of this process.
@@ -94,6 +99,7 @@ class Producer(ProducerCalls, BlockingRunner):
         other ApiError means that running the same block again would fail again."""
         return Transaction(self, self._run)
 
+    @uninterrupted
     def send_offsets(self, consumer: Consumer) -> None:
         """Commit the offsets of all records that `poll` of this consumer has returned, together
         with the open transaction. So the records that it has read and those that are written count
@@ -109,6 +115,7 @@ class Producer(ProducerCalls, BlockingRunner):
         consumer._run(consumer._prepare_offsets(self._aborted_s))
         self._run(send_offsets(self, consumer))
 
+    @shielded
     def send(
         self,
         topic: str,
@@ -127,51 +134,58 @@ class Producer(ProducerCalls, BlockingRunner):
         without a key are spread over the partitions that have a leader, batch by batch.
         `on_delivery` is called with the result during a later call of a method of this producer, by
         one thread at a time."""
-        if not (
-            value.__class__ is bytes
-            and topic.__class__ is str
-            and (key is None or key.__class__ is bytes)
-            and not headers
-            and (partition is None or partition.__class__ is int)
-            and (timestamp_ms is None or timestamp_ms.__class__ is int)
-            and (on_delivery is None or callable(on_delivery))
-        ):
-            topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.taken(
-                (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
-            )[0]
-        if not (HERE[0] and self._is_usable):
-            self._ensure_usable()
-        core = self._core
-        if core.buffered_bytes >= core.settings.buffer_bytes:
-            self._run(self._wait_for_space())
-        now_ms = clock.monotonic_ns() // 1_000_000
-        with self._lock:
-            delivery = core.send(
-                topic,
-                value,  # type: ignore[arg-type]  # bytes by now
-                key,  # type: ignore[arg-type]
-                headers,
-                partition=partition,
-                timestamp_ms=time.time_ns() // 1_000_000 if timestamp_ms is None else timestamp_ms,
-                now_ms=now_ms,
-                on_delivery=on_delivery,
-            )
-        self._since_step += 1
-        if self._since_step >= SENDS_PER_STEP:
-            self._since_step = 0
-            self._serve()
-        elif now_ms < self._alone_until_ms:
-            self._look_soon()
-        if core.callbacks:
-            self._call_back()
-        return delivery
+        try:
+            if not (
+                value.__class__ is bytes
+                and topic.__class__ is str
+                and (key is None or key.__class__ is bytes)
+                and not headers
+                and (partition is None or partition.__class__ is int)
+                and (timestamp_ms is None or timestamp_ms.__class__ is int)
+                and (on_delivery is None or callable(on_delivery))
+            ):
+                topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.taken(
+                    (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
+                )[0]
+            if not (HERE[0] and self._is_usable):
+                self._ensure_usable()
+            core = self._core
+            if core.buffered_bytes >= core.settings.buffer_bytes:
+                self._run(self._wait_for_space())
+            now_ms = clock.monotonic_ns() // 1_000_000
+            with self._lock:
+                delivery = core.send(
+                    topic,
+                    value,  # type: ignore[arg-type]  # bytes by now
+                    key,  # type: ignore[arg-type]
+                    headers,
+                    partition=partition,
+                    timestamp_ms=(
+                        time.time_ns() // 1_000_000 if timestamp_ms is None else timestamp_ms
+                    ),
+                    now_ms=now_ms,
+                    on_delivery=on_delivery,
+                )
+            self._since_step = count = self._since_step + 1
+            if count >= SENDS_PER_STEP:
+                self._since_step = 0
+                self._serve()
+            elif now_ms < self._alone_until_ms:
+                self._look_soon()
+            if core.callbacks:
+                self._call_back()
+        except BaseException:
+            if HELD:
+                leave_shield(None)
+            raise
+        return leave_shield(delivery) if HELD else delivery
 
     def _wait_for_space(self) -> Waiting[None]:
         while self._core.is_full:
             yield 1000
             yield CALLBACKS
 
-    @checked
+    @public
     def poll(self, timeout_ms: int = 0) -> list[Delivered | Failed]:
         """Send and receive for up to `timeout_ms`.
 
@@ -182,4 +196,7 @@ class Producer(ProducerCalls, BlockingRunner):
     def _poll(self, timeout_ms: int) -> Waiting[list[Delivered | Failed]]:
         yield 0 if self._core.events else timeout_ms
         yield CALLBACKS
-        return self.take()
+        events, self._core.events = self._core.events, []
+        return events
+
+    _give_back_poll = ProducerCalls._give_back_take

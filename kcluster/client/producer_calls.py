@@ -14,7 +14,8 @@ from kcluster import clock
 from kcluster.client.arguments import Arguments, checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Transport
-from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting, WaitingMethod
+from kcluster.client.interrupts import call_program, uninterrupted
+from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.producer import (
@@ -142,25 +143,34 @@ class ProducerCalls(Runner):
         gets the results in their order."""
         core = self._core
         while core.callbacks and self._calls_back.acquire(blocking=False):
+            with self._lock:
+                rest, core.callbacks = iter(core.callbacks), []
             try:
+                call_program(rest)
+            except BaseException:
                 with self._lock:
-                    callbacks, core.callbacks = core.callbacks, []
-                for callback, delivery in callbacks:
-                    callback(delivery)
+                    core.callbacks[:0] = rest
+                raise
             finally:
                 self._calls_back.release()
 
+    @uninterrupted
     def take(self) -> list[Delivered | Failed]:
         """The batches that were acknowledged or failed since the last call, oldest first."""
         with self._lock:
             events, self._core.events = self._core.events, []
         return events
 
+    def _give_back_take(self, events: list[Delivered | Failed]) -> None:
+        with self._lock:
+            self._core.events[:0] = events
+
     @property
     def is_idle(self) -> bool:
         """Whether every record that was sent has been acknowledged or has failed."""
         return self._core.is_idle
 
+    @uninterrupted
     def raise_failure(self) -> None:
         """Raise ApiError for the first failed batch whose error has not been reported yet.
 
@@ -181,8 +191,7 @@ class ProducerCalls(Runner):
             )
         self.raise_failure()
 
-    @WaitingMethod
-    def flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
+    def _waiting_flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout_s` was over first."""
@@ -202,8 +211,7 @@ class ProducerCalls(Runner):
             yield deadline.wait_ms()
             yield CALLBACKS
 
-    @WaitingMethod
-    def wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Waiting[Delivery]:
+    def _waiting_wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Waiting[Delivery]:
         """Wait until this record is acknowledged.
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
@@ -222,6 +230,7 @@ class ProducerCalls(Runner):
             raise error
         return delivery
 
+    @uninterrupted
     def close(self) -> None:
         """Close the connections. Records that are not acknowledged are dropped; use `flush` first
         to deliver them."""

@@ -1,38 +1,27 @@
 """How a method of a public client waits: written once, for threads and for asyncio.
 
-Each method that waits is a generator that yields the longest time to wait. `WaitingMethod` makes an
-ordinary method of it for a client that blocks, and a coroutine for a client of asyncio:
+Each method that waits is a generator that yields the longest time to wait:
 
     class ConsumerCalls(Runner):
-        @WaitingMethod
-        def poll(self, ...) -> Waiting[list[Consumed]]:
+        def _waiting_poll(self, ...) -> Waiting[list[Consumed]]:
             yield 100                             # wait until something happens, at most 100 ms
 
-    class Consumer(ConsumerCalls, BlockingRunner)       # consumer.poll(...)
-    class AsyncConsumer(ConsumerCalls, AsyncRunner)     # await consumer.poll(...)
-
-`in_threads.BlockingRunner` and `in_event_loop.AsyncRunner` run these generators.
+`in_threads.BlockingRunner` and `in_event_loop.AsyncRunner` run these generators. The package
+`generated` has the method `poll` and the coroutine `poll` that hand this one to them.
 """
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Generator
 from typing import (
     TYPE_CHECKING,
     Any,
-    Concatenate,
     Final,
-    Generic,
-    ParamSpec,
-    Protocol,
-    Self,
     TypeVar,
-    overload,
 )
 
 from kcluster import clock
-from kcluster.client.arguments import Arguments
+from kcluster.client import interrupts
 from kcluster.client.connect import Target
 from kcluster.client.driver import Core, Driver, Transport
 from kcluster.forks import OfOneProcess, watch
@@ -41,7 +30,6 @@ if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation
 
 T = TypeVar("T")
-P = ParamSpec("P")
 
 Waiting = Generator[float, None, T]
 """A method that waits. It yields the longest time to wait, in ms, and is continued when something
@@ -68,6 +56,7 @@ class Runner(OfOneProcess):
         self._target, self._make_core = target, make_core
         self._open(self._connect())
         watch(self)
+        interrupts.opened(self)
 
     def _open(self, transport: Transport) -> None:
         """Make a new state machine for this transport. Subclasses add their own state."""
@@ -88,6 +77,10 @@ class Runner(OfOneProcess):
     def _close(self) -> None:
         raise NotImplementedError
 
+    def _wake(self) -> None:
+        """See `interrupts.Interruptible`."""
+        self._driver.wake()
+
     def _call_back(self) -> None:
         """Call the callbacks of the program that are due. For subclasses."""
 
@@ -107,50 +100,9 @@ class Runner(OfOneProcess):
         return running.result  # type: ignore[return-value]
 
     def forked(self) -> None:
+        """kcluster calls this in a forked child process. See `forks.Forkable`."""
         super().forked()
         self._driver.abandon()
-
-
-class _Awaiting(Protocol):
-    """Type checkers recognize the clients of asyncio by this method of `AsyncRunner`."""
-
-    async def _wait(self, timeout_ms: float) -> None: ...
-
-
-class WaitingMethod(Generic[P, T]):
-    """Makes a public method of a generator method. It checks the arguments, and has the `_run` of
-    the client run the generator to its end."""
-
-    def __init__(self, method: Callable[Concatenate[Any, P], Waiting[T]]) -> None:
-        self._method = method
-        self.__doc__ = method.__doc__
-        # A method that runs an operation has the arguments of that (see `admin.waits`).
-        operation = inspect.unwrap(method)
-        self._arguments = Arguments(operation, method.__name__, has_self=operation is method)
-
-    def __set_name__(self, owner: type, name: str) -> None:
-        self._arguments.name = name
-
-    @overload
-    def __get__(self, client: None, owner: Any) -> Self: ...
-
-    @overload
-    def __get__(self, client: _Awaiting, owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
-
-    @overload
-    def __get__(self, client: Runner, owner: Any) -> Callable[P, T]: ...
-
-    def __get__(self, client: Any, owner: Any) -> Any:
-        if client is None:
-            return self
-        method, arguments = self._method, self._arguments
-
-        def call(*args: Any, **given: Any) -> Any:
-            if args or given:
-                args, given = arguments.taken(args, given)
-            return client._run(method(client, *args, **given))
-
-        return call
 
 
 class Deadline:

@@ -15,7 +15,8 @@ from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import new_member_id, subscription
 from kcluster.client.driver import STEP_MS_MAX
-from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting, WaitingMethod
+from kcluster.client.interrupts import HELD, call_program, leave_shield, shielded, uninterrupted
+from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
@@ -97,6 +98,7 @@ class ShareCalls(Runner):
         self._core.join(self._now_ms())
 
     @property
+    @uninterrupted
     def assignment(self) -> list[TopicPartition]:
         """The partitions that this consumer reads, sorted. Other members may read them, too."""
         with self._lock:
@@ -129,17 +131,22 @@ class ShareCalls(Runner):
         failed is not returned again."""
         self._acknowledge(record, AcknowledgeType.RENEW)
 
+    @shielded
     def _acknowledge(self, record: Acquired, kind: AcknowledgeType) -> None:
-        # `checked` would take longer than the acknowledgement.
-        if not isinstance(record, Acquired):
-            name, given = kind.name.lower(), type(record).__name__
-            raise ArgumentError(f"{name}: record must be a record of `poll`, not {given}")
-        with self._lock:
-            core = self._usable()
-            had_unsent = core.has_unsent
-            core.acknowledge(record, kind, self._now_ms())
-            if not had_unsent:
-                self._send_soon()
+        try:
+            # `public` would take longer than the acknowledgement.
+            if not isinstance(record, Acquired):
+                name, given = kind.name.lower(), type(record).__name__
+                raise ArgumentError(f"{name}: record must be a record of `poll`, not {given}")
+            with self._lock:
+                core = self._usable()
+                had_unsent = core.has_unsent
+                core.acknowledge(record, kind, self._now_ms())
+                if not had_unsent:
+                    self._send_soon()
+        finally:
+            if HELD:
+                leave_shield(None)
 
     def _usable(self) -> ShareConsumerCore:
         if self._is_copy:
@@ -169,12 +176,13 @@ class ShareCalls(Runner):
 
     def _call_back(self) -> None:
         while self._results and self._on_acknowledged is not None:
-            self._on_acknowledged(self._results.popleft())
+            call_program([(self._on_acknowledged, self._results.popleft())])
 
     # --- waiting
 
-    @WaitingMethod
-    def poll(self, timeout_ms: float = 500, limit: int | None = None) -> Waiting[list[Acquired]]:
+    def _waiting_poll(
+        self, timeout_ms: float = 500, limit: int | None = None
+    ) -> Waiting[list[Acquired]]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
@@ -183,6 +191,11 @@ class ShareCalls(Runner):
         if limit is not None and limit < 0:
             raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
         return (yield from self._poll(Timeout(timeout_ms), limit))
+
+    def _give_back_poll(self, taken: list[Acquired]) -> None:
+        """The program has not got these records, so the next `poll` returns them."""
+        with self._lock:
+            self._core.give_back(taken)
 
     def _poll(
         self, deadline: Timeout, limit: int | None, *, for_loop: bool = False
@@ -208,20 +221,27 @@ class ShareCalls(Runner):
                 return taken
             yield min(deadline.wait_ms(), STEP_MS_MAX)
 
+    @shielded
     def _next_in_loop(self) -> list[Acquired]:
         """The loop has finished its record. Returns the next one, if one is buffered."""
-        with self._lock:
-            core = self._usable()
-            had_unsent, self._is_in_loop = core.has_unsent, False
-            self._finish_last()
-            taken = core.take(self._now_ms(), 1)
-            self._is_in_loop = bool(taken)
-            if taken and not had_unsent:
-                self._send_soon()
-            return taken
+        try:
+            with self._lock:
+                core = self._usable()
+                had_unsent, self._is_in_loop = core.has_unsent, False
+                self._finish_last()
+                taken = core.take(self._now_ms(), 1)
+                self._is_in_loop = bool(taken)
+                if taken and not had_unsent:
+                    self._send_soon()
+        except BaseException:
+            if HELD:
+                leave_shield(None)
+            raise
+        return leave_shield(taken, self._give_back_poll) if HELD else taken
 
-    @WaitingMethod
-    def commit(self, timeout_s: float = COMMIT_S) -> Waiting[dict[TopicPartition, ApiError | None]]:
+    def _waiting_commit(
+        self, timeout_s: float = COMMIT_S
+    ) -> Waiting[dict[TopicPartition, ApiError | None]]:
         """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
         the records that were returned last.
 
@@ -241,6 +261,9 @@ class ShareCalls(Runner):
         yield CALLBACKS
         errors, self._errors = self._errors, {}
         return errors | {tp: errors.get(tp) or error for tp, error in late.items()}
+
+    def _give_back_commit(self, errors: dict[TopicPartition, ApiError | None]) -> None:
+        self._errors = errors
 
     def _leave(self, *, has_finished: bool) -> Waiting[None]:
         """Close the state machine. `has_finished`: the program has processed the last records."""

@@ -14,31 +14,38 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kcluster.client.in_threads import OneThreadRunner
+from kcluster.client.generated.share_consumer import ShareConsumerMethods
+from kcluster.client.interrupts import uninterrupted
 from kcluster.client.running import Timeout
 from kcluster.client.share_calls import ShareCalls
 from kcluster.client_core.share_records import Acquired
 
 
-class ShareConsumer(ShareCalls, OneThreadRunner):
+class ShareConsumer(ShareConsumerMethods):
     """Reads records as a member of a share group. Each record is locked for one member, until that
     member acknowledges it or the lock ends."""
 
     def __enter__(self) -> ShareConsumer:
         return self
 
+    @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._end(has_finished=kind is None)
 
     def __iter__(self) -> Iterator[Acquired]:
         """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
         for the next one. After `break` or an exception, the current record is released."""
+        yield self._poll_in_loop()[0]
         while True:
-            taken = self._run(self._poll(Timeout(None), 1, for_loop=True))
-            while taken:
-                yield taken[0]
-                taken = self._next_in_loop()
+            yield (self._next_in_loop() or self._poll_in_loop())[0]
 
+    @uninterrupted
+    def _poll_in_loop(self) -> list[Acquired]:
+        return self._run(self._poll(Timeout(None), 1, for_loop=True))
+
+    _give_back_poll_in_loop = ShareCalls._give_back_poll
+
+    @uninterrupted
     def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group. As in
         Java, this does not accept the records of the last `poll`: call `commit` before."""

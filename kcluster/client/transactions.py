@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster import clock
+from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer_calls import ProducerCalls
 from kcluster.client.running import CALLBACKS, Timeout, Waiting
 from kcluster.client_core.producer_transactions import State
@@ -140,15 +141,24 @@ class Transaction:
         self._producer = producer
         self._run = run
 
+    @uninterrupted
     def __enter__(self) -> Transaction:
         self._run(begin(self._producer))
         return self
 
+    def _give_back_enter(self, _: Transaction) -> None:
+        """The block does not run, so nothing else would end the transaction."""
+        with self._producer._lock:
+            next(end(self._producer, commits=False), None)
+        self._producer._send_soon()
+
+    @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if self._producer._is_copy:
             return  # The transaction belongs to the parent of this process.
         self._run(end(self._producer, commits=kind is None))
 
+    @uninterrupted
     def abort(self) -> None:
         """Abort the transaction now. The rest of the block cannot send records."""
         self._run(end(self._producer, commits=False))

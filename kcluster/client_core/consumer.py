@@ -46,7 +46,7 @@ from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
-from kcluster.wire.records import check_crc
+from kcluster.wire.records import Record, check_crc
 
 __all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
 
@@ -141,6 +141,7 @@ class ConsumerCore:
             del self._partitions[tp]
             state.generation += 1  # so that responses to requests in flight are ignored
             self.buffer.drop(state)
+            self.buffer.last_taken.pop(tp, None)
             self.exchange.waits.end(tp)
         self.problems = [problem for problem in self.problems if problem[0] not in removed]
         self._look_at_ms = 0
@@ -167,6 +168,7 @@ class ConsumerCore:
         """Continue reading at `start`. Records that were not taken are dropped."""
         state = self._partitions[tp]
         self.buffer.drop(state)
+        self.buffer.last_taken.pop(tp, None)
         state.start, state.position, state.lookup = start, -1, {}
         state.begin_offset = state.start_epoch = -1
         state.epochs.forget_from(0)
@@ -208,6 +210,17 @@ class ConsumerCore:
         if buffer.has_made_room:
             buffer.has_made_room, self._look_at_ms = False, 0
         return taken
+
+    def give_back(self, taken: list[Consumed]) -> dict[TopicPartition, int]:
+        """Undo the last `take` for these records from its end, except in partitions that were
+        removed or moved since. Returns the next offset of each other partition."""
+        records: dict[TopicPartition, list[Record]] = {}
+        for each in taken:
+            if each.tp in self.buffer.last_taken:
+                records.setdefault(each.tp, []).append(each.record)
+        for tp, of_partition in records.items():
+            self.buffer.give_back(self._partitions[tp], of_partition)
+        return {tp: of_partition[0].offset for tp, of_partition in records.items()}
 
     @property
     def has_records(self) -> bool:

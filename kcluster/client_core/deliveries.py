@@ -150,7 +150,7 @@ class Delivery:
             return -1
         return outcome.base_offset + index
 
-    def placed(self, batch: Batch, index: int) -> None:
+    def _placed(self, batch: Batch, index: int) -> None:
         """The record is now at position `index` of this batch."""
         self._batch, self._index = batch, index
 

@@ -17,6 +17,16 @@ from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import Consumed
 from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
+from kcluster.wire.records import Record
+
+
+class _GivenBack(FetchedBatch):
+    """Records that were taken, and have not reached the program."""
+
+    def __init__(self, records: list[Record]) -> None:
+        self.problem, self.next_offset = "", records[0].offset
+        self.encoded_bytes = self.decoded_bytes = self._first = self._unread = 0
+        self._records = records
 
 
 class FetchBuffer:
@@ -62,6 +72,12 @@ class FetchBuffer:
         state.batches.append(batch)
         state.buffered += batch.left
         self.size_bytes += batch.encoded_bytes
+        self.update(state)
+
+    def give_back(self, state: AssignedPartition, records: list[Record]) -> None:
+        """The next `take` returns these records again, which were the last of their partition."""
+        state.batches.appendleft(_GivenBack(records))
+        state.buffered += len(records)
         self.update(state)
 
     def update(self, state: AssignedPartition) -> None:

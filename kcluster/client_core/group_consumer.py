@@ -182,6 +182,12 @@ class GroupConsumerCore:
         self._undone.update(self.consumer.buffer.last_taken)
         return taken
 
+    def give_back(self, taken: list[Consumed]) -> None:
+        """Undo the last `take` for these records from its end, so that they are not committed."""
+        for tp, offset in self.consumer.give_back(taken).items():
+            if tp in self._undone:
+                self._undone[tp] = offset - 1
+
     def done_all(self) -> None:
         """Mark all records that were taken as processed."""
         for tp, offset in self._undone.items():

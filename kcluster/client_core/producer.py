@@ -170,7 +170,7 @@ class ProducerCore:
             batch = unfinished._batch
             if batch is None:
                 batch = Batch(TopicPartition("", -1), 0, 0)
-                unfinished.placed(batch, 0)
+                unfinished._placed(batch, 0)
             batch.end(Failed(*batch.tp, batch.count, code, message))
 
     def next_deadline(self) -> int | None:
@@ -284,7 +284,7 @@ class ProducerCore:
         failed = Batch(TopicPartition(topic, -1), 0, 0)
         failed.count = len(waiting)
         for each in waiting:
-            each.delivery.placed(failed, 0)
+            each.delivery._placed(failed, 0)
             if each.on_delivery is not None:
                 failed.callbacks.append((each.on_delivery, each.delivery))
         self._ended(failed, Failed(topic, -1, len(waiting), code, message))

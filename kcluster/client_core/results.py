@@ -218,3 +218,9 @@ class OpenTransaction(msgspec.Struct, frozen=True):
     transaction: Transaction | None
     """None when no transaction coordinator knows that this transaction is open here. It hangs then:
     only `abort_transaction` ends it."""
+
+
+ClusterDescription = Cluster
+TransactionDescription = Transaction
+"""`kcluster.client` exports these two by other names, because `kcluster.Cluster` and the result of
+`Producer.transaction` have theirs."""

@@ -202,6 +202,13 @@ class ShareConsumerCore:
             self.exchange.later(now_ms, self.pump)  # Only records of other members were decoded.
         return taken
 
+    def give_back(self, taken: list[Acquired]) -> None:
+        """Undo the last `take` for these records. They come again, as renewed records do."""
+        for locked in self._holding:
+            for each in taken:
+                if locked.held.get(each.offset) is each:
+                    locked.renewed[each.offset] = True
+
     def acknowledge(self, record: Acquired, kind: AcknowledgeType, now_ms: int) -> None:
         """Acknowledge a record that `poll` has returned. Raises UsageError for any other record,
         and for one that is already accepted, released or rejected."""

@@ -24,7 +24,6 @@ from kcluster.client import (
 )
 from kcluster.client.arguments import Arguments
 from kcluster.client.driver import Arrived, Lost
-from kcluster.client.running import WaitingMethod
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ArgumentError, UsageError
@@ -73,12 +72,9 @@ def public_methods(client: type) -> dict[str, list[str]]:
         attribute = inspect.getattr_static(client, name)
         if name.startswith("_") and name != "__init__":
             continue
-        if isinstance(attribute, WaitingMethod):
-            method = inspect.unwrap(attribute._method)
-        elif inspect.isfunction(attribute):
-            method = inspect.unwrap(attribute)
-        else:
+        if not inspect.isfunction(attribute):
             continue
+        method = inspect.unwrap(attribute)
         has_self = next(iter(inspect.signature(method).parameters), "") == "self"
         parameters = list(inspect.signature(method).parameters)[has_self:]
         if parameters:

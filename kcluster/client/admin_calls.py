@@ -1,0 +1,52 @@
+"""The constructor and the methods that Admin and AsyncAdmin share."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from kcluster.client.arguments import checked
+from kcluster.client.connect import Target, Where
+from kcluster.client.interrupts import uninterrupted
+from kcluster.client.running import Runner, Waiting
+from kcluster.client.security import ClientSecurity
+from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
+from kcluster.client_core.exchange import Exchange, Patience
+
+T = TypeVar("T")
+
+
+class AdminCalls(Runner):
+    """The constructor and the methods that Admin and AsyncAdmin share."""
+
+    _core: AdminCore
+    _is_read_only = False
+
+    @checked
+    def __init__(
+        self,
+        where: Where | None = None,
+        *,
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        timeout_ms: int = OPERATION_MS,
+        patience: Patience | None = None,
+    ) -> None:
+        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
+        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
+        for TLS and the sign-in at any other cluster, or is the name of a properties file.
+
+        A call without a result after `timeout_ms` raises ApiError. `Patience.quota_ms` allows
+        more time for a cluster that throttles changes of topics."""
+        self.timeout_ms = timeout_ms
+        target = Target(where, cluster, security, user, self._is_read_only)
+        super().__init__(target, lambda brokers: AdminCore(Exchange(brokers, patience)))
+
+    @uninterrupted
+    def close(self) -> None:
+        """Close the connections."""
+        self._close()
+
+    def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> Waiting[T]:
+        timeout_ms = self.timeout_ms if timeout_ms is None else timeout_ms
+        return self._result(self._core, operation, timeout_ms)

@@ -1,0 +1,242 @@
+"""The methods of Admin that wait. `tests.client.generate` writes this file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from kcluster.client.admin_calls import AdminCalls
+from kcluster.client.in_threads import BlockingRunner
+from kcluster.client.interrupts import public
+from kcluster.client_core import group_operations, operations, results, transaction_operations
+from kcluster.client_core.operations import (
+    LATEST,
+    ORDER_MS,
+)
+from kcluster.errors import ApiError
+from kcluster.model import TopicPartition
+
+
+class AdminMethods(AdminCalls, BlockingRunner):
+    @public
+    def cluster(self) -> results.Cluster:
+        """The id of the cluster, its running brokers and its controller."""
+        return self._run(self._do(operations.cluster()))
+
+    @public
+    def topics(
+        self, names: Sequence[str] | None = None, *, internal: bool = False
+    ) -> list[results.Topic]:
+        """Describe all topics, or the topics with these names, sorted by name.
+
+        Raises ApiError when one of `names` does not exist. `internal` includes internal topics such
+        as `__consumer_offsets` when `names` is None."""
+        return self._run(self._do(operations.topics(names, internal=internal)))
+
+    @public
+    def create_topic(
+        self,
+        name: str,
+        partitions: int = -1,
+        replicas: int = -1,
+        configs: Mapping[str, str] | None = None,
+    ) -> results.CreatedTopic:
+        """Create a topic. -1 stands for the cluster's default.
+
+        Raises ApiError, with TOPIC_ALREADY_EXISTS if there is one with this name."""
+        return self._run(self._do(operations.create_topic(name, partitions, replicas, configs)))
+
+    @public
+    def delete_topics(self, *names: str) -> None:
+        """Delete topics with all their records.
+
+        Raises ApiError for the first topic that could not be deleted; others may have been
+        deleted."""
+        return self._run(self._do(operations.delete_topics(*names)))
+
+    @public
+    def add_partitions(self, name: str, count: int) -> None:
+        """Raise the number of partitions of a topic to `count`. It can never be lowered."""
+        return self._run(self._do(operations.add_partitions(name, count)))
+
+    @public
+    def elect_leaders(
+        self, partitions: Iterable[TopicPartition] | None = None, *, unclean: bool = False
+    ) -> list[results.Election]:
+        """Elect the preferred replicas as leaders of these partitions, or of all.
+
+        With `unclean`, elect any running replica in partitions without a leader. Records that this
+        replica does not have are lost."""
+        return self._run(self._do(operations.elect_leaders(partitions, unclean=unclean)))
+
+    @public
+    def configs(self, name: str, kind: str = "topic") -> list[results.Config]:
+        """The configs of a topic, or of a broker (`kind="broker"`, `name` is its id) or a group."""
+        return self._run(self._do(operations.configs(name, kind)))
+
+    @public
+    def alter_configs(
+        self,
+        name: str,
+        changes: Mapping[str, str] | None = None,
+        removed: Sequence[str] = (),
+        kind: str = "topic",
+    ) -> None:
+        """Set the configs in `changes`, and reset those in `removed` to their defaults.
+
+        Other configs stay as they are. Raises ApiError when one is refused; then none is
+        changed."""
+        return self._run(self._do(operations.alter_configs(name, changes, removed, kind)))
+
+    @public
+    def led(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+        """Those of these partitions that exist and have a leader, sorted."""
+        return self._run(self._do(operations.led(partitions)))
+
+    @public
+    def offsets(
+        self,
+        partitions: Iterable[TopicPartition],
+        at: int = LATEST,
+        isolation_level: str = "read_uncommitted",
+    ) -> dict[TopicPartition, results.Offset]:
+        """Look up an offset in each of these partitions.
+
+        `at` is a time in ms, for the first record at or after it, or one of the constants LATEST
+        (the end of the log), EARLIEST (its start) and MAX_TIMESTAMP (the record with the largest
+        timestamp). With the isolation level `read_committed`, the log ends before the first open
+        transaction. Raises ApiError when a partition does not exist or has no leader."""
+        return self._run(self._do(operations.offsets(partitions, at, isolation_level)))
+
+    @public
+    def delete_records(
+        self, before: Mapping[TopicPartition, int], timeout_ms: int = ORDER_MS
+    ) -> dict[TopicPartition, results.Offset | ApiError]:
+        """Delete the records before these offsets.
+
+        Returns for each partition its new log start offset, or an ApiError if it was refused there.
+        So some partitions can succeed while others fail."""
+        return self._run(self._do(operations.delete_records(before, timeout_ms)))
+
+    @public
+    def groups(self) -> list[results.GroupListing]:
+        """List all groups with their types, sorted by name.
+
+        Raises ApiError when the list would be incomplete, because some groups have no coordinator
+        or a broker does not respond until the operation times out."""
+        return self._run(self._do(group_operations.groups()))
+
+    @public
+    def describe_group(self, group: str) -> results.Group:
+        """The state and members of a group. A group that does not exist has the state Dead, as in
+        Kafka."""
+        return self._run(self._do(group_operations.describe_group(group)))
+
+    @public
+    def describe_groups(
+        self, names: Iterable[str] | None = None, *, with_offsets: bool = True
+    ) -> list[results.Group]:
+        """Describe all groups, sorted by name, or those of `names` that exist, in that order.
+
+        `with_offsets` adds the committed offsets, or the start offsets of a share group, with the
+        lag and the start and end of the logs."""
+        return self._run(
+            self._do(group_operations.describe_groups(names, with_offsets=with_offsets))
+        )
+
+    @public
+    def delete_group(self, group: str) -> None:
+        """Delete a group and its committed offsets.
+
+        Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
+        exist."""
+        return self._run(self._do(group_operations.delete_group(group)))
+
+    @public
+    def committed(
+        self,
+        group: str,
+        partitions: Iterable[TopicPartition] | None = None,
+        *,
+        require_stable: bool = False,
+    ) -> dict[TopicPartition, int]:
+        """The offsets that a group has committed, for these partitions or for all.
+
+        Each is the next offset to read; for a share group, its start offset. Partitions without one
+        are left out. With `require_stable`, which only consumer groups have, wait for the end of
+        open transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
+        coordinator refuses the group or one of the partitions."""
+        return self._run(
+            self._do(group_operations.committed(group, partitions, require_stable=require_stable))
+        )
+
+    @public
+    def commit(
+        self,
+        group: str,
+        offsets: Mapping[TopicPartition, int],
+        *,
+        share: bool | None = None,
+        metadata: Mapping[TopicPartition, str] | None = None,
+    ) -> None:
+        """Commit offsets for a group that has no members. Each is the next offset to read.
+
+        A share group gets them as start offsets, and forgets its records in flight. `share` says
+        whether the group must be a share group; with None it may have any type. A group that does
+        not exist is created: as a share group if `share` is True. `metadata` has the texts that are
+        stored with offsets; share groups have none. Raises ApiError when the group has members."""
+        return self._run(
+            self._do(group_operations.commit(group, offsets, share=share, metadata=metadata))
+        )
+
+    @public
+    def delete_offsets(self, group: str, partitions: Iterable[TopicPartition]) -> None:
+        """Delete the committed offsets of these partitions.
+
+        Raises ApiError when members of the group are subscribed to their topics. A share group must
+        have no members, and `partitions` must have all partitions of their topics."""
+        return self._run(self._do(group_operations.delete_offsets(group, partitions)))
+
+    @public
+    def coordinator(self, group: str) -> int:
+        """The id of the broker that coordinates this group. The group need not exist."""
+        return self._run(self._do(group_operations.coordinator(group)))
+
+    @public
+    def transactions(self) -> list[results.TransactionListing]:
+        """List all transactional ids, sorted.
+
+        The list is always complete. Raises ApiError when some ids have no coordinator until the
+        operation times out."""
+        return self._run(self._do(transaction_operations.transactions()))
+
+    @public
+    def describe_transactions(self, ids: Iterable[str] | None = None) -> list[results.Transaction]:
+        """Describe all transactional ids, or those of `ids` that exist, sorted."""
+        return self._run(self._do(transaction_operations.describe_transactions(ids)))
+
+    @public
+    def open_transactions(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> list[results.OpenTransaction]:
+        """The transactions that are open in the logs of these partitions, or of all that have a
+        leader. They are sorted by partition and offset."""
+        return self._run(self._do(transaction_operations.open_transactions(partitions)))
+
+    @public
+    def fence_producer(self, transactional_id: str) -> None:
+        """Fence the producer of a transactional id, and abort its open transaction.
+
+        When this returns, consumers read past the transaction. A new producer can use the id at
+        once. An id that does not exist is created, as in Kafka."""
+        return self._run(self._do(transaction_operations.fence_producer(transactional_id)))
+
+    @public
+    def abort_transaction(self, partition: TopicPartition, first_offset: int) -> None:
+        """End a hanging transaction: write an abort marker for it into the log of the partition.
+
+        Raises ApiError with INVALID_TXN_STATE when no transaction begins at this offset, and when
+        its coordinator will still end it. `fence_producer` aborts such a transaction in all of its
+        partitions."""
+        return self._run(
+            self._do(transaction_operations.abort_transaction(partition, first_offset))
+        )

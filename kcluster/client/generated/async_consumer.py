@@ -1,0 +1,84 @@
+"""The methods of AsyncConsumer that wait. `tests.client.generate` writes this file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from kcluster.client.consumer_calls import (
+    COMMIT_S,
+    ConsumerCalls,
+)
+from kcluster.client.in_event_loop import AsyncRunner
+from kcluster.client.interrupts import public
+from kcluster.client_core.consumer import Consumed
+from kcluster.model import TopicPartition
+
+
+class AsyncConsumerMethods(ConsumerCalls, AsyncRunner):
+    @public
+    async def poll(
+        self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
+    ) -> list[Consumed]:
+        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
+        `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
+
+        Raises ApiError when the group refuses this member, and once for each topic or partition
+        that cannot be read. The other partitions go on, and `seek` continues after damaged
+        records."""
+        return await self._run(self._waiting_poll(timeout_ms, limit, stops_at_end=stops_at_end))
+
+    @public
+    async def commit(
+        self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
+    ) -> None:
+        """Commit offsets for the group, and return when they are committed.
+
+        `offsets` has the next offset to read of each partition. Without it, the positions after all
+        records that `poll` has returned are committed. Raises ApiError when the group refuses, for
+        example because a partition now belongs to another member."""
+        return await self._run(self._waiting_commit(offsets, timeout_s))
+
+    @public
+    async def committed(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> dict[TopicPartition, int]:
+        """The offsets that the group has committed, for these partitions or for all.
+
+        Each is the next offset to read. Partitions without a committed offset are left out."""
+        return await self._run(self._waiting_committed(partitions))
+
+    @public
+    async def topics(self) -> list[str]:
+        """The names of all topics of the cluster, including internal ones."""
+        return await self._run(self._waiting_topics())
+
+    @public
+    async def offsets_for_time(
+        self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
+    ) -> dict[TopicPartition, int]:
+        """The offset of the first record with this timestamp or a later one, by partition.
+
+        `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
+        return await self._run(self._waiting_offsets_for_time(timestamp_ms, partitions))
+
+    @public
+    async def beginnings(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> dict[TopicPartition, int]:
+        """The log start offset of these partitions, or of the assigned ones."""
+        return await self._run(self._waiting_beginnings(partitions))
+
+    @public
+    async def ends(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> dict[TopicPartition, int]:
+        """The end offset of these partitions, or of the assigned ones: one more than that of the
+        last record that consumers may read."""
+        return await self._run(self._waiting_ends(partitions))
+
+    @public
+    async def leave(self) -> None:
+        """Commit the offsets of processed records and leave the group.
+
+        Returns when the coordinator has confirmed it, or after `leave_ms` without an answer."""
+        return await self._run(self._waiting_leave())

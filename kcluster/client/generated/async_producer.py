@@ -1,0 +1,27 @@
+"""The methods of AsyncProducer that wait. `tests.client.generate` writes this file."""
+
+from __future__ import annotations
+
+from kcluster.client.in_event_loop import AsyncRunner
+from kcluster.client.interrupts import public
+from kcluster.client.producer_calls import CLOSE_S, ProducerCalls
+from kcluster.client_core.producer import (
+    Delivery,
+)
+
+
+class AsyncProducerMethods(ProducerCalls, AsyncRunner):
+    @public
+    async def flush(self, timeout_s: float = CLOSE_S) -> bool:
+        """Send all buffered records, and wait until each is acknowledged or has failed.
+
+        Returns False when `timeout_s` was over first."""
+        return await self._run(self._waiting_flush(timeout_s))
+
+    @public
+    async def wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Delivery:
+        """Wait until this record is acknowledged.
+
+        Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
+        have been written or not."""
+        return await self._run(self._waiting_wait(delivery, timeout_s))

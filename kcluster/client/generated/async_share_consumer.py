@@ -1,0 +1,32 @@
+"""The methods of AsyncShareConsumer that wait. `tests.client.generate` writes this file."""
+
+from __future__ import annotations
+
+from kcluster.client.in_event_loop import AsyncRunner
+from kcluster.client.interrupts import (
+    public,
+)
+from kcluster.client.share_calls import COMMIT_S, ShareCalls
+from kcluster.client_core.share_records import Acquired
+from kcluster.errors import ApiError
+from kcluster.model import TopicPartition
+
+
+class AsyncShareConsumerMethods(ShareCalls, AsyncRunner):
+    @public
+    async def poll(self, timeout_ms: float = 500, limit: int | None = None) -> list[Acquired]:
+        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
+
+        Raises ApiError when the group refuses this member, and once for each topic or partition
+        that cannot be read and for each damaged batch, which is rejected. In explicit mode, it
+        raises UsageError while a record of the last `poll` has no acknowledgement."""
+        return await self._run(self._waiting_poll(timeout_ms, limit))
+
+    @public
+    async def commit(self, timeout_s: float = COMMIT_S) -> dict[TopicPartition, ApiError | None]:
+        """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
+        the records that were returned last.
+
+        The result has each partition with acknowledgements since the last `commit`: None if all are
+        confirmed, otherwise the first error. Records with an error may be delivered again."""
+        return await self._run(self._waiting_commit(timeout_s))

@@ -1,0 +1,147 @@
+"""Writes `kcluster/client/generated`: a method and a coroutine for each generator that waits.
+
+    python -m tests.client.generate
+
+It reads the sources without importing them, so it also works while the generated files are wrong.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+import subprocess
+import sys
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+PREFIX = "_waiting_"
+
+CLIENTS = {
+    "Producer": ("producer_calls", "ProducerCalls", "BlockingRunner"),
+    "Consumer": ("consumer_calls", "ConsumerCalls", "OneThreadRunner"),
+    "ShareConsumer": ("share_calls", "ShareCalls", "OneThreadRunner"),
+    "Admin": ("admin_calls", "AdminCalls", "BlockingRunner"),
+}
+"""The module and the class with the generators of each client, and its runner for threads."""
+
+OPERATIONS = {
+    "operations": (
+        "cluster topics create_topic delete_topics add_partitions elect_leaders configs"
+        " alter_configs led offsets delete_records"
+    ),
+    "group_operations": (
+        "groups describe_group describe_groups delete_group committed commit delete_offsets"
+        " coordinator"
+    ),
+    "transaction_operations": (
+        "transactions describe_transactions open_transactions fence_producer abort_transaction"
+    ),
+}
+"""The functions of `client_core` that are methods of Admin, by their modules."""
+
+HEAD = '''"""The methods of {client} that wait. `tests.client.generate` writes this file."""
+
+from __future__ import annotations
+
+{imports}
+from kcluster.client.in_event_loop import AsyncRunner
+from kcluster.client.in_threads import {runner}
+from kcluster.client.interrupts import public
+from kcluster.client.{module} import {calls}
+from kcluster.client_core import {operations}, results
+
+class {client}Methods({calls}, {base}):
+'''
+
+
+class Source:
+    """A module of kcluster, such as `client.share_calls`."""
+
+    def __init__(self, module: str) -> None:
+        self.module = module
+        self.text = (ROOT / "kcluster" / f"{module.replace('.', '/')}.py").read_text()
+        self.tree = ast.parse(self.text)
+        self.functions = {
+            node.name: node for node in ast.walk(self.tree) if isinstance(node, ast.FunctionDef)
+        }
+
+    def imports(self) -> Iterator[str]:
+        """Statements that import all that a signature can name. Ruff removes the unused ones."""
+        for node in self.tree.body:
+            if isinstance(node, ast.ImportFrom) and node.module != "__future__":
+                yield from (f"from {node.module} import {ast.unparse(one)}" for one in node.names)
+            elif isinstance(node, ast.AnnAssign):
+                yield f"from kcluster.{self.module} import {ast.unparse(node.target)}"
+
+    def method(self, name: str, call: str, *, is_async: bool) -> str:
+        """The method for the generator `name`. `call` has {} in place of its arguments."""
+        function = self.functions[name]
+        given, result = function.args, function.returns
+        assert isinstance(result, ast.Subscript), f"{name} has to return Waiting or Operation"
+        passed = [each.arg for each in given.args if each.arg != "self"]
+        passed += [f"*{given.vararg.arg}"] if given.vararg else []
+        passed += [f"{each.arg}={each.arg}" for each in given.kwonlyargs]
+        parameters = re.sub(r"^self(, )?", "", ast.unparse(given))
+        signature = f"(self{parameters and ', '}{parameters}) -> {ast.unparse(result.slice)}"
+        signature = re.sub(r"\br\.", "results.", signature)
+        return (
+            "    @public\n"
+            f"    {'async ' * is_async}def {name.removeprefix(PREFIX)}{signature}:\n"
+            f"        {_docstring(function)}\n"
+            f"        return {'await ' * is_async}self._run({call.format(', '.join(passed))})\n"
+        )
+
+
+def _docstring(function: ast.FunctionDef) -> str:
+    """The docstring of a function, with its lines broken for a method."""
+    paragraphs = (ast.get_docstring(function) or "").split("\n\n")
+    paragraphs[0] = f'"""{paragraphs[0]}'
+    paragraphs[-1] += '"""'
+    indent = " " * 8
+    filled = [
+        textwrap.fill(
+            each, 100, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False
+        )
+        for each in paragraphs
+    ]
+    return "\n\n".join(filled).lstrip()
+
+
+def _ruff(text: str, path: Path, *command: str) -> str:
+    words = [sys.executable, "-m", "ruff", *command, "-q", "--stdin-filename", str(path)]
+    return subprocess.check_output(words, input=text, text=True, cwd=ROOT)
+
+
+def files() -> Iterator[tuple[Path, str]]:
+    """Each generated file, and the text that it should have."""
+    for name, (module, calls, runner) in CLIENTS.items():
+        own = Source(f"client.{module}")
+        methods = [(own, one, f"self.{one}({{}})") for one in own.functions if PREFIX in one]
+        for at, names in OPERATIONS.items() if name == "Admin" else ():
+            source = Source(f"client_core.{at}")
+            methods += [(source, one, f"self._do({at}.{one}({{}}))") for one in names.split()]
+        imports = {
+            line.split()[-1]: line
+            for source, _, _ in reversed(methods)
+            for line in source.imports()
+        }
+        for client in (name, f"Async{name}"):
+            is_async = client != name
+            text = HEAD.format(
+                client=client, module=module, calls=calls, runner=runner,
+                base="AsyncRunner" if is_async else runner,
+                imports="\n".join(imports.values()), operations=", ".join(OPERATIONS),
+            )  # fmt: skip
+            text += "\n".join(at.method(one, call, is_async=is_async) for at, one, call in methods)
+            file_name = re.sub(r"\B([A-Z])", r"_\1", client).lower()
+            path = ROOT / "kcluster" / "client" / "generated" / f"{file_name}.py"
+            text = _ruff(text, path, "check", "--fix-only", "--select", "F401,F811,I")
+            yield path, _ruff(text, path, "format")
+
+
+if __name__ == "__main__":
+    for path, text in files():
+        path.write_text(text)

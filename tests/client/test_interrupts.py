@@ -1,0 +1,111 @@
+"""The client holds back the exceptions of signal handlers, and otherwise leaves them alone."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from kcluster.client import AsyncAdmin, Consumer, Producer, interrupts
+from tests.client.test_arguments import NoBroker
+
+
+class Signalling(NoBroker):
+    """Calls a function in the first wait, and then waits until it is woken."""
+
+    def __init__(self, call: Callable[[], object]) -> None:
+        super().__init__()
+        self._calls, self._woken = [call], threading.Event()
+        self.has_waited = False
+
+    def wait(self, timeout_ms: int) -> list[Any]:
+        if self._calls:
+            self._calls.pop()()
+            self.has_waited = self._woken.wait(5)
+        return []
+
+    def wake(self) -> None:
+        self._woken.set()
+
+    def abandon(self) -> None: ...
+
+
+def ctrl_c() -> None:
+    signal.raise_signal(signal.SIGINT)
+
+
+@pytest.fixture(autouse=True)
+def _own_handlers(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr(interrupts, "_clients", {})
+    before = {number: signal.getsignal(number) for number in interrupts.SIGNALS}
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    for number, handler in before.items():
+        signal.signal(number, handler)
+
+
+def test_ctrl_c_ends_a_wait_at_once() -> None:
+    transport, began = Signalling(ctrl_c), time.monotonic()
+    with Consumer(transport, "orders") as consumer, pytest.raises(KeyboardInterrupt):
+        consumer.poll(60_000)
+    assert transport.has_waited and time.monotonic() - began < 4
+
+
+def test_a_handler_that_is_set_later_runs_at_once_and_stays() -> None:
+    order = []
+
+    def handler(*_: object) -> None:
+        order.append("handler")
+        sys.exit(3)
+
+    transport = Signalling(lambda: (signal.raise_signal(signal.SIGTERM), order.append("step")))
+    with Consumer(transport, "orders") as consumer:
+        signal.signal(signal.SIGTERM, handler)
+        with pytest.raises(SystemExit, match="3"):
+            consumer.poll(60_000)
+    assert order == ["handler", "step"]
+    assert signal.getsignal(signal.SIGTERM) is handler
+    assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
+def test_ignored_signals_and_the_handler_of_asyncio_are_left_alone() -> None:
+    async def main() -> None:
+        before = signal.getsignal(signal.SIGINT)
+        async with AsyncAdmin(NoBroker()):
+            assert signal.getsignal(signal.SIGINT) is before
+            assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    asyncio.run(main())
+
+
+def test_another_ctrl_c_ends_a_step_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(interrupts, "HELD_S_MAX", -1)
+    transport = Signalling(lambda: (ctrl_c(), ctrl_c()))
+    with Consumer(transport, "orders") as consumer, pytest.raises(KeyboardInterrupt):
+        consumer.poll(60_000)
+    assert not (transport.has_waited or interrupts.HELD)
+
+
+def test_ctrl_c_interrupts_a_callback_and_the_others_are_still_called() -> None:
+    told = []
+
+    def interrupted(_: object) -> None:
+        ctrl_c()
+        told.append("too late")
+
+    producer = Producer(NoBroker(), delivery_ms=1)
+    with producer._lock:  # The background thread must not fail the first record alone.
+        producer.send("orders", b"1", on_delivery=interrupted)
+        producer.send("orders", b"2", on_delivery=lambda _: told.append("second"))
+    with pytest.raises(KeyboardInterrupt):
+        producer.flush()
+    producer.flush()
+    producer.close()
+    assert told == ["second"]

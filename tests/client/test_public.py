@@ -1,0 +1,90 @@
+"""`help`, `inspect`, `mock` and editors see the clients as plain classes, and all types that they
+name can be imported from `kcluster.client`."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import inspect
+import pydoc
+import typing
+from collections.abc import Iterator
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from kcluster import client
+from tests.client import generate
+
+EXPORTED = {name: getattr(client, name) for name in client.__all__}
+
+WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransaction)
+"""Programs get these from a producer."""
+
+
+def functions(kind: type) -> Iterator[tuple[str, Any]]:
+    """The public methods and properties of a class, as far as they are ours."""
+    for name, member in inspect.getmembers_static(kind):
+        function = member.fget if isinstance(member, property) else member
+        is_public = not name.startswith("_") or name.endswith("__")
+        if is_public and inspect.isfunction(function) and "kcluster" in function.__module__:
+            yield name, function
+
+
+def classes(hint: Any) -> Iterator[type]:
+    for each in hint if isinstance(hint, list) else typing.get_args(hint):
+        yield from classes(each)
+    if isinstance(kind := typing.get_origin(hint) or hint, type):
+        yield kind
+
+
+def test_the_generated_methods_are_up_to_date() -> None:
+    for path, text in generate.files():
+        assert path.read_text() == text, "run: python -m tests.client.generate"
+
+
+@pytest.mark.parametrize("name", generate.CLIENTS)
+def test_each_public_name_is_a_documented_method_or_property(name: str) -> None:
+    for kind in (EXPORTED[name], EXPORTED[f"Async{name}"]):
+        found, shown = dict(functions(kind)), pydoc.plain(pydoc.render_doc(kind))
+        for each in (one for one in dir(kind) if not one.startswith("_")):
+            # Tools that only read the source need a `def` with a docstring.
+            [source] = ast.parse(f"if 1:\n{inspect.getsource(found[each])}").body[0].body
+            assert source.name == each and ast.get_docstring(source), each
+            assert ast.get_docstring(source).splitlines()[0] in shown
+            is_coroutine = isinstance(source, ast.AsyncFunctionDef) and each != "read_to_end"
+            assert inspect.iscoroutinefunction(found[each]) == is_coroutine, each
+            assert "Waiting" not in str(inspect.signature(found[each]))
+
+
+def test_mocks_have_the_signatures_and_can_be_awaited() -> None:
+    consumer = mock.create_autospec(client.Consumer, instance=True)
+    consumer.poll(100, limit=1)
+    with pytest.raises(TypeError):
+        consumer.poll(timeout=1)
+    mock.create_autospec(client.Consumer).poll(consumer)
+    admin = mock.create_autospec(client.AsyncAdmin, instance=True)
+    asyncio.run(admin.create_topic("orders", partitions=3))
+    admin.create_topic.assert_awaited_once_with("orders", 3)
+
+
+def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
+    missing = set()
+    for kind in filter(inspect.isclass, EXPORTED.values()):
+        fields = typing.get_type_hints(kind)
+        hints = [hint for name, hint in fields.items() if not name.startswith("_")]
+        for name, function in functions(kind):
+            if name != "__init__" or kind not in WITHOUT_CONSTRUCTOR:
+                hints += typing.get_type_hints(
+                    function, localns=EXPORTED | vars(inspect.getmodule(function))
+                ).values()
+        ours = [each for each in classes(hints) if each.__module__.startswith("kcluster")]
+        missing |= {(kind, each) for each in ours if each not in EXPORTED.values()}
+    assert not missing
+
+
+def test_type_checkers_see_the_same_exports() -> None:
+    [block] = [one for one in ast.parse(inspect.getsource(client)).body if isinstance(one, ast.If)]
+    imported = [alias.name for statement in block.body for alias in statement.names]
+    assert sorted(imported) == sorted(EXPORTED) == sorted(client._MODULES)
