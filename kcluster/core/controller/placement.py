@@ -4,11 +4,15 @@
     followers  one in each other rack before any rack has two; among these, the brokers with the
                fewest replicas
 
-The counts include all existing partitions and those that are being placed. So both one topic with
-many partitions and many topics with one partition are spread evenly. When counts are equal, the
-brokers are taken in the order of a ring. It begins at a random broker, and the followers of each
-partition begin one place further from the leader than those of the partition before. So the same
-brokers are not always combined.
+The partitions of the topic count first, and those of the whole cluster decide between brokers that
+have equally many. So both one topic with many partitions and many topics with one partition are
+spread evenly. When all counts are equal, the brokers are taken in the order of a ring. It begins at
+a random broker, and the followers of each partition begin one place further from the leader than
+those of the partition before. So the same brokers are not always combined.
+
+A broker may get followers of the first partitions and then have to lead the last ones. So in the
+end, followers of the new partitions are moved until the topic's replicas are as even as its leaders
+and the racks allow.
 
 Running brokers come first. A fenced broker gets replicas only if the replication factor requires
 it, or if it is the only one in its rack; it is not in the ISR then. So a topic that is created
@@ -21,8 +25,9 @@ last).
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from random import Random
+from typing import NamedTuple
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import ApiError, ErrorCode
@@ -33,12 +38,12 @@ def place(
     random: Random,
     partitions: int,
     replication_factor: int,
-    first_partition: int = 0,
+    existing: Sequence[Sequence[int]] = (),
     load: Load | None = None,
 ) -> list[list[int]]:
-    """The replicas of each new partition, the preferred leader first. `load` avoids counting the
-    existing partitions again when many topics are created. Raises ApiError with
-    INVALID_REPLICATION_FACTOR."""
+    """The replicas of each new partition, the preferred leader first. `existing` has the replicas
+    of the partitions that the topic has already. `load` avoids counting the partitions of the
+    cluster again when many topics are created. Raises ApiError with INVALID_REPLICATION_FACTOR."""
     live = initial_isr(image, sorted(image.brokers))
     fenced = [id for id in sorted(image.brokers) if id not in live]
     registered = len(live) + len(fenced)
@@ -55,7 +60,7 @@ def place(
             f" replication factor of {replication_factor} cannot be reached because only"
             f" {registered} broker(s) are registered.",
         )
-    ring = _Ring(image, live, fenced, random, first_partition, load or Load(image))
+    ring = _Ring(image, live, fenced, random, existing, load or Load.of_cluster(image))
     return ring.assignments(partitions, replication_factor)
 
 
@@ -65,26 +70,38 @@ def initial_isr(image: ClusterImage, replicas: Sequence[int]) -> list[int]:
 
 
 class Load:
-    """How many partitions and replicas each broker has."""
+    """How many of some partitions each broker has."""
 
-    def __init__(self, image: ClusterImage) -> None:
-        self.leaders = dict.fromkeys(image.brokers, 0)
+    def __init__(self, partitions: Iterable[Sequence[int]] = ()) -> None:
+        """`partitions` has the replicas of each partition."""
+        self.leaders: Counter[int] = Counter()
         """Of how many partitions each broker is the preferred leader."""
-        self.replicas = dict.fromkeys(image.brokers, 0)
-        for topic in image.topics.values():
-            for state in topic.partitions.values():
-                self.count(state.target)
+        self.replicas: Counter[int] = Counter()
+        for replicas in partitions:
+            self.count(replicas)
+
+    @staticmethod
+    def of_cluster(image: ClusterImage) -> Load:
+        topics = image.topics.values()
+        return Load(state.target for topic in topics for state in topic.partitions.values())
 
     def count(self, replicas: Sequence[int]) -> None:
         """Add one partition with these replicas."""
-        self.leaders[replicas[0]] = self.leaders.get(replicas[0], 0) + 1
+        self.leaders[replicas[0]] += 1
         for id in replicas:
-            self.replicas[id] = self.replicas.get(id, 0) + 1
+            self.replicas[id] += 1
 
     def copy(self) -> Load:
-        copy = Load(ClusterImage())
-        copy.leaders, copy.replicas = dict(self.leaders), dict(self.replicas)
+        copy = Load()
+        copy.leaders, copy.replicas = self.leaders.copy(), self.replicas.copy()
         return copy
+
+
+class _Move(NamedTuple):
+    """Another broker can take the place of the follower `source` among these replicas."""
+
+    replicas: list[int]
+    source: int
 
 
 class _Ring:
@@ -94,37 +111,98 @@ class _Ring:
         live: list[int],
         fenced: list[int],
         random: Random,
-        first_partition: int,
+        existing: Sequence[Sequence[int]],
         load: Load,
     ) -> None:
         start = random.randrange(len(live))
         self.live = live[start:] + live[:start]
         self.fenced = fenced
         self.racks = {id: broker.rack for id, broker in image.brokers.items()}
-        self.shift = first_partition
-        self.load = load.copy()
-        """Including the partitions that were placed already."""
+        self.shift = len(existing)
+        self.existing = Load(existing)
+        """The load of the partitions that the topic had before."""
+        self.topic = self.existing.copy()
+        self.cluster = load.copy()
+        """This load and that of the topic include the partitions that were placed already."""
 
     def assignments(self, partitions: int, replication_factor: int) -> list[list[int]]:
         placed = []
         for index in range(partitions):
             replicas = self._one(replication_factor, self.shift + index)
-            self.load.count(replicas)
+            self.topic.count(replicas)
+            self.cluster.count(replicas)
             placed.append(replicas)
+        # This ends, because each step lowers the sum of the squares of the topic's counts.
+        while self._even_out(placed):
+            pass
         return placed
 
     def _one(self, replication_factor: int, shift: int) -> list[int]:
-        replicas, leaders = self.load.replicas, self.load.leaders
-        leader = min(self.live, key=lambda broker: (leaders[broker], replicas[broker]))
+        leader = min(self.live, key=self._rank_as_leader)
         at = self.live.index(leader)
         others = self.live[at + 1 :] + self.live[:at]
         if others:
             turn = shift % len(others)
             others = others[turn:] + others[:turn]
         # `sorted` is stable: with equal counts, the order of the ring is kept.
-        others = sorted(others, key=lambda broker: replicas[broker])
-        spare = sorted(self.fenced, key=lambda broker: replicas[broker])
+        others = sorted(others, key=self._rank_as_follower)
+        spare = sorted(self.fenced, key=self._rank_as_follower)
         return self._spread(leader, [*others, *spare], replication_factor)
+
+    def _rank_as_leader(self, broker: int) -> tuple[int, ...]:
+        """The replicas of existing partitions count, because `_even_out` cannot move them."""
+        in_topic = self.topic.leaders[broker], self.existing.replicas[broker]
+        return *in_topic, self.cluster.leaders[broker], self.cluster.replicas[broker]
+
+    def _rank_as_follower(self, broker: int) -> tuple[int, ...]:
+        return self.topic.replicas[broker], self.cluster.replicas[broker]
+
+    def _even_out(self, placed: list[list[int]]) -> bool:
+        """Take one replica from a running broker, and give one to a broker that has at least two
+        fewer of the topic. Returns False when the leaders and the racks do not allow that."""
+        counts = self.topic.replicas
+        ranked = sorted(self.live, key=self._rank_as_follower)
+        for source in reversed(ranked):
+            targets = [id for id in ranked if counts[id] <= counts[source] - 2]
+            if not targets:
+                break
+            moves = self._moves(placed, source)
+            target = next((id for id in targets if id in moves), None)
+            if target is None:
+                continue
+            for load in (self.topic, self.cluster):
+                load.replicas[source] -= 1
+                load.replicas[target] += 1
+            while target != source:
+                move = moves[target]
+                move.replicas[move.replicas.index(move.source)] = target
+                target = move.source
+            return True
+        return False
+
+    def _moves(self, placed: list[list[int]], source: int) -> dict[int, _Move]:
+        """For each broker that can get a replica while `source` loses one, the last move of the
+        shortest chain that does so. Each broker in between gets one replica and loses another."""
+        moves: dict[int, _Move] = {}
+        reached = [source]
+        unreached = [id for id in self.live if id != source]
+        for giver in reached:
+            for replicas in placed:
+                if not unreached:
+                    return moves
+                if giver in replicas[1:]:
+                    for taker in [id for id in unreached if self._may_replace(replicas, giver, id)]:
+                        moves[taker] = _Move(replicas, giver)
+                        unreached.remove(taker)
+                        reached.append(taker)
+        return moves
+
+    def _may_replace(self, replicas: list[int], old: int, new: int) -> bool:
+        """Whether the replicas are spread over the racks as well with `new` as with `old`."""
+        if new in replicas:
+            return False
+        others = [self.racks[id] for id in replicas if id != old]
+        return others.count(self.racks[new]) <= others.count(self.racks[old])
 
     def _spread(self, leader: int, candidates: list[int], replication_factor: int) -> list[int]:
         """The leader, and candidates from the racks that have the fewest replicas so far."""

@@ -55,7 +55,7 @@ class DecisionContext(msgspec.Struct):
         """The current load of all brokers. It is counted once for each request, which may create
         thousands of topics."""
         if self._load is None:
-            self._load = Load(self.image)
+            self._load = Load.of_cluster(self.image)
         return self._load
 
     @property

@@ -334,6 +334,13 @@ def grow(p: Playbook, count: int, assignments: Any = None, **fields: Any) -> Any
     return result
 
 
+def test_added_partitions_go_to_the_brokers_that_have_the_least_of_their_topic(p: Playbook) -> None:
+    create(p, topic("other", assignments=assigned([2], [2], [3], [3])))
+    create(p, topic("t", assignments=assigned([1])))
+    grow(p, 3)
+    assert sorted(p.partition("t", index).leader for index in range(3)) == [1, 2, 3]
+
+
 def test_partitions_are_added_with_as_many_replicas_as_the_first(p: Playbook) -> None:
     create(p, topic("t", 1, 2))
     assert grow(p, 4).error_code == 0

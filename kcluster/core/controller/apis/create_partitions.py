@@ -56,7 +56,8 @@ def _grow(context: DecisionContext, wanted: CreatePartitionsTopic, *, validate_o
     check_partition_budget(context.image, added)
     factor = len(topic.partitions[0].target)
     if wanted.assignments is None:
-        assignments = place(context.image, context.random, added, factor, present, context.load)
+        existing = [state.target for state in topic.partitions.values()]
+        assignments = place(context.image, context.random, added, factor, existing, context.load)
     else:
         assignments = [list(entry.broker_ids) for entry in wanted.assignments]
         if len(assignments) != added:
