@@ -105,7 +105,7 @@ def respond(
     return MetadataResponse(
         brokers=endpoints(
             call.connection.origin,
-            broker.other_brokers.listed(image, turn.now_ms),
+            broker.other_brokers.listed(image, turn.now_ms, names_topics=bool(request.topics)),
             MetadataResponseBroker,
         ),
         cluster_id=image.cluster_id or None,

@@ -17,6 +17,7 @@ from kcluster.wire.messages.create_topics import (
 )
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from tests.core.broker.apis.fake_broker import ORDERS, FakeBroker, ask, image, led
+from tests.core.broker.stage import Stage
 
 
 def named(*names: str, **fields: bool) -> MetadataRequest:
@@ -167,6 +168,32 @@ def test_a_fenced_broker_stays_listed_for_10_seconds() -> None:
     broker.image.replay(r.BrokerUnfenced(3, 13))
     broker.other_brokers.changed(broker.image, [3], now_ms=20_000)
     assert [m.id for m in broker.other_brokers.listed(broker.image, 99_999)] == [1, 2, 3]
+
+
+def test_a_stopped_broker_is_listed_only_for_a_second_and_only_with_named_topics() -> None:
+    stage = Stage(2)
+    stage.create([1, 2])
+
+    def listed(request: MetadataRequest) -> list[int]:
+        stage[1].asks(request, 9)
+        return [each.node_id for each in stage[1].answer().brokers]
+
+    stopped = stage[1].core.image.brokers[2]
+    stage.dictate(r.BrokerShuttingDown(2, stopped.broker_epoch))
+    assert listed(named()) == [1, 2]
+    stage.dictate(r.BrokerFenced(2, stopped.broker_epoch))
+    assert listed(named()) == listed(MetadataRequest(topics=None)) == [1]
+    stage.wait(999)
+    assert listed(named("orders")) == [1, 2]
+    stage.wait(1)
+    assert listed(named("orders")) == [1]
+
+    again = r.BrokerRegistered(2, 99, 2, stopped.host, stopped.port, stopped.endpoint, None)
+    stage.dictate(again, to=[1])
+    assert listed(named()) == [1]
+    for record in (r.BrokerUnfenced(2, 99), r.BrokerFenced(2, 99)):
+        stage.dictate(record, to=[1])
+        assert listed(named()) == [1, 2]
 
 
 def test_without_a_successor_in_time_the_partition_has_no_leader() -> None:
