@@ -148,6 +148,8 @@ BROKER_SETTINGS: Final = table(
          "only)."),
     Definition("producer.id.expiration.ms", _I, "86400000", low=1, is_dynamic=True,
          doc="How long a broker keeps the sequence numbers of a producer that writes nothing."),
+    Definition("producer.id.expiration.check.interval.ms", _I, "600000", low=1, is_listed=False,
+         doc="How often a broker checks whether producer ids have expired."),
     Definition("log.retention.check.interval.ms", _L, "300000", low=1,
          doc="How often a broker checks whether segments are due for deletion."),
     Definition("log.cleaner.enable", _B, "true", doc="Whether logs are compacted."),
