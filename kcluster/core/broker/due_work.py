@@ -27,10 +27,17 @@ Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 
 
 class DueWork:
-    def __init__(self, parts: Parts, compactions: Compactions, retain: Retain) -> None:
+    def __init__(
+        self,
+        parts: Parts,
+        compactions: Compactions,
+        retain: Retain,
+        expire_producers: Callable[[Turn], None],
+    ) -> None:
         self._parts = parts
         self._compactions = compactions
         self._retain = retain
+        self._expire_producers = expire_producers
         self._logs = list(parts.known.replicas)
         self._expired: dict[Shard, int] = {}
         """For each shard of groups, the end of its log when its offsets had expired."""
@@ -60,7 +67,10 @@ class DueWork:
         return not any(shard.has_overdue(turn) for shard in transactions.shards.values())
 
     def _expire_ids(self, turn: Turn) -> bool:
-        return not self._parts.transactions.expire(turn)
+        if self._parts.transactions.expire(turn):
+            return False
+        self._expire_producers(turn)
+        return True
 
     def _expire_offsets(self, turn: Turn) -> bool:
         groups = self._parts.groups

@@ -51,6 +51,7 @@ Kafka's `log.initial.task.delay.ms`."""
 
 ABORT_INTERVAL: Final = "transaction.abort.timed.out.transaction.cleanup.interval.ms"
 REMOVE_INTERVAL: Final = "transaction.remove.expired.transaction.cleanup.interval.ms"
+PRODUCERS_INTERVAL: Final = "producer.id.expiration.check.interval.ms"
 MARKS_INTERVAL: Final = "replica.high.watermark.checkpoint.interval.ms"
 RECOVERY_POINTS_INTERVAL: Final = "log.flush.offset.checkpoint.interval.ms"
 
@@ -80,6 +81,10 @@ class OverdueTransactionsDue(Timer, msgspec.Struct):
 
 class TransactionalIdsDue(Timer, msgspec.Struct):
     """Delete transactional ids that were not used for long."""
+
+
+class ProducersDue(Timer, msgspec.Struct):
+    """Let the logs forget producers that have not written for long."""
 
 
 class DueWorkGoesOn(Timer, msgspec.Struct):
@@ -122,6 +127,7 @@ class Upkeep:
         self._incoming = incoming
         self._channel = channel
         self._is_flush_armed = False
+        self._has_checked_producers = False
         self._due: DueWorkGoesOn | None = None
         self.compactions = Compactions(parts.known, parts.unsettled, checkpoints)
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
@@ -131,6 +137,7 @@ class Upkeep:
             OffsetsDue: self._expire_offsets,
             OverdueTransactionsDue: self._abort_overdue,
             TransactionalIdsDue: self._expire_transactional_ids,
+            ProducersDue: self._check_producers,
             DeletionDue: lambda event, turn: event.carry_out(turn),
             DueWorkGoesOn: self._go_on,
             FlushDue: self._flush,
@@ -149,6 +156,7 @@ class Upkeep:
         turn.after(settings.int("offsets.retention.check.interval.ms"), OffsetsDue())
         turn.after(settings.int(ABORT_INTERVAL), OverdueTransactionsDue())
         turn.after(settings.int(REMOVE_INTERVAL), TransactionalIdsDue())
+        turn.after(settings.int(PRODUCERS_INTERVAL), ProducersDue())
         turn.after(self._checkpoint_ms(MARKS_INTERVAL), MarksDue())
         turn.after(self._checkpoint_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
 
@@ -211,7 +219,7 @@ class Upkeep:
         if self._due is None or self._due.message != message:
             from kcluster.core.broker.due_work import DueWork  # noqa: PLC0415 - rarely needed
 
-            work = DueWork(self._parts, self.compactions, self._retain_some)
+            work = DueWork(self._parts, self.compactions, self._retain_some, self._expire_producers)
             self._due = DueWorkGoesOn(message, work)
             self._go_on(self._due, turn)
         elif self._due.is_done:
@@ -228,6 +236,10 @@ class Upkeep:
 
     def _retain(self, event: RetentionDue, turn: Turn) -> None:
         known = self._known
+        if not self._has_checked_producers:
+            # Kafka also drops expired producers when it loads a log. Without this, a cluster that
+            # never runs for a whole interval would keep them for ever.
+            self._expire_producers(turn)
         rest = self._retain_some(event.rest or list(known.replicas), turn)
         interval_ms = known.settings.int("log.retention.check.interval.ms")
         _repeat(turn, RetentionDue(rest), interval_ms, has_more=bool(rest))
@@ -253,9 +265,20 @@ class Upkeep:
                 except CorruptLogError as error:
                     self._parts.unsettled.damaged(replica, error)
                     continue
-                replica.log.expire_producers(turn)
                 self._parts.unsettled.mark_dirty(replica)
         return rest
+
+    def _check_producers(self, event: ProducersDue, turn: Turn) -> None:
+        turn.after(self._known.settings.int(PRODUCERS_INTERVAL), ProducersDue())
+        self._expire_producers(turn)
+
+    def _expire_producers(self, turn: Turn) -> None:
+        # The metadata may have a longer `producer.id.expiration.ms` than the default.
+        if self._known.has_image:
+            self._has_checked_producers = True
+            for replica in self._known.replicas.values():
+                if not replica.offline:
+                    replica.log.expire_producers(turn)
 
     def _expire_offsets(self, event: OffsetsDue, turn: Turn) -> None:
         has_more = self._parts.groups.expire(turn)
