@@ -146,7 +146,7 @@ class DelayedShareFetch(Waiter):
                 if partition.is_failing:
                     continue
                 is_confirming = True
-            missing -= sum(end - first for first, end, _ in free)
+            missing -= sum(each.end - each.first for each in free)
         return ready, is_confirming
 
     def _watch(self, partition: SharePartition) -> None:
@@ -163,7 +163,7 @@ class DelayedShareFetch(Waiter):
             assert partition.flight is not None
             if free[-1].end >= partition.window_end(partition.flight):
                 return True
-            for first, end, _ in free:
+            for first, end, *_ in free:
                 records += end - first
                 try:
                     size += sum(map(size_of, partition.replica.log.headers(first, end)))

@@ -68,6 +68,9 @@ class Range(msgspec.Struct):
     """How often these records were delivered."""
     lock: Lock | None = None
     """Only acquired records have one."""
+    whole: int = 0
+    """The length of the longest range of delivered records from which this one was split off. It is
+    not stored."""
 
 
 class Free(NamedTuple):
@@ -76,6 +79,8 @@ class Free(NamedTuple):
     first: int
     end: int
     deliveries: int
+    whole: int = 0
+    """See `Range.whole`."""
 
 
 class InFlight:
@@ -108,7 +113,7 @@ class InFlight:
         """The records below `upto` that are available or were never delivered, in order."""
         for each in self.ranges:
             if each.state is AVAILABLE and each.first < upto:
-                yield Free(each.first, min(each.end, upto), each.count)
+                yield Free(each.first, min(each.end, upto), each.count, each.whole)
         if self.end < upto:
             yield Free(self.end, upto, 0)
 
@@ -136,6 +141,8 @@ class InFlight:
         if offset == found.first:
             return index
         if offset < found.end:
+            if found.count:
+                found.whole = max(found.whole, found.end - found.first)
             self.ranges.insert(index + 1, msgspec.structs.replace(found, first=offset))
             found.end = offset
         return index + 1
@@ -151,7 +158,7 @@ class InFlight:
             else:
                 last = joined[-1]
                 if last.state is each.state and last.count == each.count and last.lock is each.lock:
-                    last.end = each.end
+                    last.end, last.whole = each.end, max(last.whole, each.whole)
                     continue
             joined.append(each)
         self.ranges = joined

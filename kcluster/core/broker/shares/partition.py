@@ -182,7 +182,7 @@ class SharePartition:
             return []
         log_start = self.replica.log.log_start_offset
         if flight.start < log_start:
-            self._archive([(first, end) for first, end, _ in flight.free(log_start)])
+            self._archive([(each.first, each.end) for each in flight.free(log_start)])
         return list(flight.free(min(self._readable_end(), self.window_end(flight))))
 
     def window_end(self, flight: InFlight) -> int:

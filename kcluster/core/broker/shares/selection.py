@@ -54,8 +54,8 @@ def select(
     """Choose among the `free` records, the oldest first. Records from `known_end` on have never
     been in flight. Raises CorruptLogError."""
     found = Selection()
-    for first, end, deliveries in free:
-        most = few_records(deliveries, end - first, settings.delivery_limit)
+    for first, end, deliveries, whole in free:
+        most = few_records(deliveries, max(whole, end - first), settings.delivery_limit)
         if most and found.records:
             break
         limit = min(wanted.records, most or wanted.records)
@@ -89,7 +89,9 @@ def few_records(deliveries: int, count: int, limit: int) -> int:
     partition; 0 when there is no such limit.
 
     From half the delivery limit on, each attempt has fewer records, and the last one a single
-    record. So a record that makes its member fail does not take others with it (KAFKA-17541)."""
+    record. So a record that makes its member fail does not take others with it (KAFKA-17541).
+    `count` includes the records of the same run that have been delivered again or are final, as in
+    Kafka's `SharePartition.acquireSubsetBatchRecords`. So 64 records arrive as 32 and 32."""
     half = max(2, (limit + 1) // 2)
     if deliveries < half:
         return 0

@@ -137,6 +137,23 @@ def test_later_attempts_have_fewer_records_and_the_last_one_archives() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("limit", "answer", "sizes"),
+    [(5, ACCEPT, [32, 32]), (5, RELEASE, [32, *[1] * 32, 32]), (10, RELEASE, [32, 16, 8, 4, 1])],
+)
+def test_later_attempts_have_a_part_of_all_records_that_were_delivered_together(
+    limit: int, answer: int, sizes: list[int]
+) -> None:
+    worker = Queue(delivery_count_limit=str(limit)).fill(64).worker()
+    for _ in range((limit + 1) // 2):
+        worker.fetch()
+        worker.acknowledge((0, 63, RELEASE))
+    for size in sizes:
+        [(first, last, _)] = worker.fetch()
+        assert last - first + 1 == size
+        worker.acknowledge((first, last, answer))
+
+
 def test_a_lock_ends_unless_it_is_renewed() -> None:
     queue = Queue().fill(2)
     a, b = queue.worker("a"), queue.worker("b")
