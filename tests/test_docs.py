@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.core.metadata.features import SUPPORTED
 from kcluster.sim.mutants import ALL_MUTANTS, INEXPRESSIBLE, reason, row
 from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS
@@ -44,6 +45,12 @@ def test_the_table_of_apis_is_that_of_the_code() -> None:
         page.write_text(after, "utf-8")
     assert table in before
     assert after == before
+
+
+def test_the_table_of_features_has_the_levels_of_the_code() -> None:
+    text = (DOCS / "kafka-apis.md").read_text("utf-8")
+    listed = dict(re.findall(r"^\| `([a-z.]+\.version)` \| ([\d-]+)", text, re.MULTILINE))
+    assert listed == {name: _range(levels) for name, levels in SUPPORTED.items()}
 
 
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
