@@ -166,7 +166,7 @@ def test_each_target_and_script_that_the_docs_name_is_run_by_a_test_or_type_chec
 
     mypy = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["mypy"]
     checked = tuple(each.replace(".", "/") for each in mypy["packages"] + mypy["modules"])
-    modules = re.findall(r"-m ((?:kcluster|tests)\.[a-z_.]+\b)", makefile + docs)
+    modules = re.findall(r"-m ((?:kcluster|tests)\.[a-z_.]*[a-z])", makefile + docs)
     paths = {each.replace(".", "/") for each in modules}
     assert paths and all(each.startswith(checked) for each in paths)
     assert all((ROOT / each).exists() or (ROOT / f"{each}.py").exists() for each in paths)

@@ -399,6 +399,11 @@ class _Level(msgspec.Struct):
     level: str = msgspec.field(name="compatibilityLevel")
 
 
+# msgspec 0.22 examines a class at its first use, and crashes when another thread decodes the same
+# class meanwhile. So that first use is here.
+msgspec.json.Decoder(tuple[Entry, _Failure, _Level])
+
+
 def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:
     """A client for the registry of a running cluster of this machine; None if it has none. With
     `user`, it signs in as `local_login` does; otherwise it may do everything, as the owner."""

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from textual.drivers.linux_driver import LinuxDriver
-
-if TYPE_CHECKING:
-    from kcluster.tui.app import Top
 
 ENTER_ALTERNATE_SCREEN = "\x1b[?1049h"
 
@@ -16,9 +13,9 @@ ENTER_ALTERNATE_SCREEN = "\x1b[?1049h"
 class TerminalDriver(LinuxDriver):
     """Writes through the `Outbox`. Textual has this driver for macOS, too."""
 
-    def __init__(self, app: Top, **options: Any) -> None:
+    def __init__(self, app: Any, **options: Any) -> None:
+        """`app` is the `Top`, whose module imports this one."""
         super().__init__(app, **options)
-        assert app.ending is not None
         self._outbox = app.ending.outbox
         self._encoding = sys.stderr.encoding
         self._has_first_picture = app.is_drawn

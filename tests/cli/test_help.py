@@ -69,7 +69,7 @@ def test_every_command_line_in_the_docs_is_valid() -> None:
     text = "\n".join(
         block.text for page in PAGES for block in blocks(page) if block.language == "sh"
     )
-    lines = [words for line in text.splitlines() if (words := shown(line))]
+    lines = [words for line in text.replace("\\\n", " ").splitlines() if (words := shown(line))]
     assert len(lines) > 50
     for words in lines:
         parse(words)

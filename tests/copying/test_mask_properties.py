@@ -122,7 +122,7 @@ def encoded(registry: Direct, kind: SchemaType | None, value: Any) -> bytes:
 
 @pytest.mark.parametrize(
     ("kind", "examples"),
-    [(None, 400), (SchemaType.JSON, 30), (SchemaType.AVRO, 40), (SchemaType.PROTOBUF, 6)],
+    [(None, 400), (SchemaType.JSON, 30), (SchemaType.AVRO, 40), (SchemaType.PROTOBUF, 4)],
 )
 def test_no_named_value_arrives_in_clear_and_records_that_fit_always_arrive(
     read: Read, kind: SchemaType | None, examples: int

@@ -40,7 +40,7 @@ class FakeCommands:
 
     def __init__(self, cluster: str) -> None:
         self.ran: list[str] = []
-        self.is_ready = True
+        self.is_ready, self.is_busy = True, False
         self.running: list[str] = []
         self.printed: list[Printed] = []
 
