@@ -125,13 +125,16 @@ class AsyncConsumer(AsyncConsumerMethods):
         await self._connected()
         return self
 
-    async def __aexit__(self, *_: object) -> None:
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None:
+            self._leave_unprocessed()
         await self.close()
 
     async def __aiter__(self) -> AsyncIterator[Consumed]:
         """Yields records, and never ends. See `Consumer.__iter__`."""
         while True:
-            self._rest = iter(await self.poll(limit=LOOP_RECORDS))
+            self._looped = await self.poll(limit=LOOP_RECORDS)
+            self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
 
@@ -139,7 +142,8 @@ class AsyncConsumer(AsyncConsumerMethods):
         """Yields the records that existed when the partitions were assigned, then ends."""
         self._give_back_rest()
         while not self.is_at_end:
-            self._rest = iter(await self.poll(limit=LOOP_RECORDS, stops_at_end=True))
+            self._looped = await self.poll(limit=LOOP_RECORDS, stops_at_end=True)
+            self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
 

@@ -39,7 +39,9 @@ class Consumer(ConsumerMethods):
         return self
 
     @uninterrupted
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None:
+            self._leave_unprocessed()
         self.close()
 
     def __iter__(self) -> Iterator[Consumed]:
@@ -51,7 +53,7 @@ class Consumer(ConsumerMethods):
         self._give_back_rest()
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
-            self._rest = self.poll(limit=LOOP_RECORDS, stops_at_end=stops_at_end)
+            self._rest = self._looped = self.poll(limit=LOOP_RECORDS, stops_at_end=stops_at_end)
             self._rest = iter(self._rest)
             yield from self._rest
 

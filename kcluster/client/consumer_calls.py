@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar
 
@@ -52,8 +52,10 @@ class ConsumerCalls(Runner):
     _is_calling_back = False
     _taken_s: tuple[float, float] | None = None
     """When `poll` returned the first and the last records that no transaction has committed."""
+    _looped: Sequence[Consumed] = ()
+    """The records of the last `poll` of a loop over this consumer."""
     _rest: Iterable[Consumed] = ()
-    """The records of the last `poll` that a loop over this consumer has not yielded yet."""
+    """Those of them that the loop has not yielded yet."""
 
     @checked
     def __init__(
@@ -368,6 +370,14 @@ class ConsumerCalls(Runner):
         committed. The loop may have been left; if not, it polls again."""
         rest, self._rest = list(self._rest), ()
         self._give_back_poll(rest)
+
+    def _leave_unprocessed(self) -> None:
+        """An exception ends the `with` block, so `close` must not commit what the program was
+        processing: the current record of a loop, or else the records of the last `poll`."""
+        if self._rest:
+            self._rest = self._looped[-len(list(self._rest)) - 1 :]
+        else:
+            self._auto_commit = False
 
     def _ask(self, operation: Operation[T]) -> Waiting[T]:
         return self._result(self._core.admin, operation, OPERATION_MS)

@@ -243,3 +243,32 @@ def test_records_that_a_loop_has_not_reached_are_not_committed(way: Way, kind: A
         with Consumer(topics=topic, group=topic, **way.where) as consumer:
             assert [next(iter(consumer)).offset for _ in range(4)] == [0, 1, 2, 3]
     assert way.admin.committed(topic) == {TopicPartition(topic, 0): 4}
+
+
+@pytest.mark.parametrize(("how", "committed"), [("loop", 3), ("async loop", 3), ("poll", 2)])
+def test_records_whose_processing_raised_are_not_committed(
+    way: Way, how: str, committed: int
+) -> None:
+    topic = way.topic()
+    with Producer(**way.where) as producer:
+        for number in range(10):
+            producer.send(topic, str(number))
+
+    def process(record: Any) -> None:
+        if record.offset == 3:
+            raise LookupError
+
+    async def async_loop() -> None:
+        async with AsyncConsumer(topics=topic, group=topic, **way.where) as consumer:
+            async for record in consumer:
+                process(record)
+
+    def run() -> None:
+        with Consumer(topics=topic, group=topic, **way.where) as consumer:
+            while True:
+                for record in consumer if how == "loop" else consumer.poll(limit=2):
+                    process(record)
+
+    with pytest.raises(LookupError):
+        asyncio.run(async_loop()) if how == "async loop" else run()
+    assert way.admin.committed(topic) == {TopicPartition(topic, 0): committed}
