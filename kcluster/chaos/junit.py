@@ -15,7 +15,14 @@ from typing import Final
 from kcluster.chaos.findings import OF_SHARE_GROUPS
 from kcluster.chaos.markup import text
 from kcluster.chaos.report import Report
-from kcluster.chaos.wording import conclusion, details, faults_struck, heading, warning
+from kcluster.chaos.wording import (
+    conclusion,
+    details,
+    end_of_program,
+    faults_struck,
+    heading,
+    warning,
+)
 
 CASES: Final = {
     "no acknowledged record is lost": ("lost-write", "unseen", "partial-commit"),
@@ -81,7 +88,9 @@ def _cases(report: Report) -> Iterator[str]:
     lines = [conclusion(report), *report.notes] if is_incomplete else []
     yield _case(report, COMPLETE, "error", lines)
     if (code := report.program_exit_code) is not None:
-        yield _case(report, PROGRAM, "failure", [f"it ended with exit code {code}"] if code else [])
+        yield _case(report, PROGRAM, "failure", [end_of_program(code)] if code else [])
+    elif report.has_program:
+        yield _case(report, PROGRAM, "skipped", [end_of_program(None)])
 
 
 def _case(report: Report, title: str, outcome: str, lines: list[str]) -> str:

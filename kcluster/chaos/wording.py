@@ -32,6 +32,13 @@ def warning(report: Report) -> str:
     return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
 
 
+def end_of_program(code: int | None) -> str:
+    """`code` is None for a program that had to be stopped."""
+    if code is None:
+        return "the program still ran at the end, and was stopped"
+    return f"the program ended with exit code {code}"
+
+
 def conclusion(report: Report) -> str:
     match report.verdict:
         case "untested":

@@ -77,7 +77,8 @@ def run(
     The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
     could be checked, or fewer than --min-faults struck. The verdict always names the exit code of
-    the program.
+    the program. The program shares the standard output, so get a file with the verdict from
+    kcluster chaos report afterwards.
 
     \b
     kcluster chaos run kill-leader
@@ -192,6 +193,7 @@ def with_program(report: Report, code: int | None, topics: list[str], damage: li
     from msgspec.structs import replace
 
     from kcluster.chaos.report import AnomalyReport
+    from kcluster.chaos.wording import end_of_program
 
     notes = [*report.notes]
     if damage:
@@ -204,11 +206,7 @@ def with_program(report: Report, code: int | None, topics: list[str], damage: li
             f"topics of the program ({names}): all replicas are equal and undamaged; only the"
             " program knows which records were acknowledged"
         )
-    if code is None:
-        notes.append("the program still ran at the end, and was stopped")
-    else:
-        notes.append(f"the program ended with exit code {code}")
-    return replace(report, notes=notes, program_exit_code=code)
+    return replace(report, notes=[*notes, end_of_program(code)], program_exit_code=code)
 
 
 def _check_program_topics(cluster: Cluster) -> tuple[list[str], list[str]]:

@@ -158,7 +158,8 @@ def print_report(report: Report) -> None:
         for line in wording.details(name, anomaly, report):
             output.data(f"    {line}")
     for note in report.notes:
-        output.note(note)
+        is_result = note == wording.end_of_program(report.program_exit_code)
+        (output.data if is_result else output.note)(note)
     whole = [replica for replica in report.replicas if not replica.problem]
     output.data(
         f"{len(whole)} of {counted(len(report.replicas), 'replica')} read to their high watermark;"

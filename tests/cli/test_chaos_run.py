@@ -21,12 +21,16 @@ def failed_cases(report: Report) -> list[str | None]:
     return [case.get("name") for case in suite if len(case)]
 
 
-def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost() -> None:
+def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     report = with_program(lost(is_promised=False), 3, [], [])
     assert (report.exit_code, report.program_exit_code) == (11, 3)
     assert report.notes == ["the program ended with exit code 3"]
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
     assert 'exit code of the program</dt><dd class="bad">3' in page.document(report)
+    show(report, VerdictFormat.TABLE)
+    assert "ended with exit code 3" in capsys.readouterr().out, "--quiet would hide a note"
 
 
 @pytest.mark.parametrize(
@@ -71,6 +75,8 @@ def test_a_program_that_was_stopped_has_not_failed() -> None:
     report = with_program(small(), None, [], [])
     assert report.notes == ["the program still ran at the end, and was stopped"]
     assert failed_cases(report) == []
+    [suite] = ET.fromstring(junit.document(with_faults(report, 1, 0, has_program=True)))
+    assert (suite[-1].get("name"), suite[-1][0].tag) == (junit.PROGRAM, "skipped")
 
 
 def test_damage_in_a_topic_of_the_program_is_part_of_the_verdict() -> None:
