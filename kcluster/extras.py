@@ -76,15 +76,15 @@ def package_of(requirement: str) -> str:
     return re.split(r"[^\w.-]", requirement, maxsplit=1)[0]
 
 
-def install_command(requirements: Sequence[str], extra: str = "") -> str:
-    """The shell command that adds these packages to this environment and removes none. `extra` is
-    the extra to which they belong, if there is one."""
+def install_command(requirements: Sequence[str], *extras: str) -> str:
+    """The shell command that adds these packages to this environment and removes none. `extras`
+    are those to ask for where the installer takes extras instead of packages."""
     # Servers run without `site`, so that their `sys.prefix` is not the virtual environment.
     python = sys.executable
     environment = Path(python).parent.parent
     if (environment / "pipx_metadata.json").exists() and environment.parent.name == "venvs":
         command = ["pipx", "inject", *_pipx_options(environment, requirements), environment.name]
-    elif extra and (again := _uv_tool_again(environment, extra)):
+    elif extras and (again := _uv_tool_again(environment, extras)):
         return shlex.join(again)
     elif _exists("pip") and not (environment / "uv-receipt.toml").exists():
         command = [python, "-m", "pip", "install"]
@@ -107,8 +107,8 @@ def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
     return ["--global"] * is_global + ["--force"] * is_replacing
 
 
-def _uv_tool_again(environment: Path, extra: str) -> list[str]:
-    """The `uv tool install` that made this environment, with one more extra.
+def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
+    """The `uv tool install` that made this environment, with further extras.
 
     uv removes every package that this command does not ask for, so it has all extras that are
     installed. The result is empty if the command cannot be repeated exactly: it had other packages
@@ -131,7 +131,7 @@ def _uv_tool_again(environment: Path, extra: str) -> list[str]:
         source = path
     else:
         return []
-    extras = {extra, *own.get("extras", ()), *(name for name in EXTRAS if not missing(name))}
+    extras = {*further, *own.get("extras", ()), *(name for name in EXTRAS if not missing(name))}
     options = ["--python", tool["python"]] if "python" in tool else []
     options += ["--editable"] if "editable" in own else []
     return ["uv", "tool", "install", *options, f"{source}[{','.join(sorted(extras))}]"]

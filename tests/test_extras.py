@@ -152,4 +152,4 @@ def test_doctor_warns_of_a_missing_extra(
     environment.as_uv_tool('directory = "/"')
     found = check_extra("tls")
     assert (found.verdict, found.text) == (WARNING, "tls, for TLS: absent is missing")
-    assert found.hint == "uv tool install '/[registry,tls]'"
+    assert found.hint == "uv tool install '/[registry,tls,web]'"

@@ -156,13 +156,13 @@ def trim(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     timeout: str = option(
-        "--timeout TIME", "How long to wait until all replicas have done it.", "30s"
+        "--timeout TIME", "How long to wait until the in-sync replicas have done it.", "30s"
     ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Delete the oldest records of a topic.
 
-    They are deleted from every replica, and cannot be restored.
+    They cannot be restored. A replica that is not in sync deletes them when it catches up.
 
     \b
     kcluster topic trim orders-0 --before 1000

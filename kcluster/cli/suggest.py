@@ -127,7 +127,7 @@ def unknown_command(arguments: Sequence[str]) -> UsageError:
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
-    if typed and typed[0].lower() in DELETE and not typed[1:]:
+    if typed and typed[0].lower() in DELETE and _are_clusters(typed[1:]):
         why = "topic delete, group delete and purge each delete another kind of thing"
         return _refusal(f"there is no command {typed[0]!r}", why, ["--help"])
     meant = list(_meant(typed, [*rest[end:], *leading], known))
@@ -225,6 +225,13 @@ def _own_verb(word: str, group: Any) -> str:
     """The command of a group that has the same meaning as `word`; without one, the word itself."""
     same = next((verbs for verbs in VERBS if word in verbs), set())
     return next((name for name in group.commands if name in same), word)
+
+
+def _are_clusters(words: Words) -> bool:
+    """Also true without words."""
+    from kcluster.supervisor_client.find import list_recorded
+
+    return {*words} <= {name for name, _ in list_recorded()}
 
 
 def _are_brokers(words: Words) -> bool:

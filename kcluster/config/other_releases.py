@@ -21,7 +21,7 @@ _WITHOUT_EFFECT: Final = {
         quota.producer.default reserved.broker.max.id
         confluent.* password.encoder.*
     """,
-    "kcluster needs no ZooKeeper.": "zookeeper.*",
+    "kcluster needs no ZooKeeper.": "zookeeper.* enable.kraft",
     "kcluster runs no Java virtual machine.": """
         heap.opts* opts* jvm.performance.opts* gc.log.opts* log4j.* jmx.*
     """,

@@ -111,12 +111,13 @@ def requirements() -> list[str]:
 def check_extra(name: str) -> Finding:
     """A missing extra is only a warning, because clusters run without it."""
     extra = EXTRAS[name]
-    found = check_dependencies(list(extra.modules), name)
+    # Each `uv tool install` removes the extras that it does not name, so each hint names all.
+    found = check_dependencies(list(extra.modules), *EXTRAS)
     verdict = OK if found.verdict == OK else WARNING
     return Finding("extra", verdict, f"{name}, for {extra.purpose}: {found.text}", found.hint)
 
 
-def check_dependencies(wanted: list[str], extra: str = "") -> Finding:
+def check_dependencies(wanted: list[str], *extras: str) -> Finding:
     found, problems, missing = [], [], []
     for line in wanted:
         name = package_of(line)
@@ -132,7 +133,8 @@ def check_dependencies(wanted: list[str], extra: str = "") -> Finding:
             problems.append(f"{name} {version} is not {bounds.strip()}")
             missing.append(line)
     if problems:
-        return Finding("dependencies", WRONG, "; ".join(problems), install_command(missing, extra))
+        hint = install_command(missing, *extras)
+        return Finding("dependencies", WRONG, "; ".join(problems), hint)
     return Finding("dependencies", OK, ", ".join(found) or "the list of dependencies is missing")
 
 

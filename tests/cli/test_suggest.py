@@ -201,3 +201,9 @@ def test_every_suggestion_names_an_existing_command() -> None:
 def test_no_name_of_another_tool_is_also_a_command_of_kcluster() -> None:
     is_used = {words: KNOWN.find(words.split()).is_group for words in WORDS}
     assert all(is_used.values()), is_used
+
+
+def test_the_name_of_a_cluster_is_not_taken_for_a_topic(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kcluster.supervisor_client.find.list_recorded", lambda: [("shop", Path())])
+    assert unknown_command(["rm", "shop"]).hint == "kcluster --help"
+    assert unknown_command(["rm", "orders"]).hint == "kcluster topic delete orders"
