@@ -1,7 +1,7 @@
 """What a schema can do, whatever its format.
 
 schema = parse(SchemaType.AVRO, text, references={})
-schema.text                       # equal for schemas that are the same
+schema.identity()                 # equal for schemas that are the same
 schema.cannot_read(earlier)       # empty when `schema` is backward compatible
 """
 
@@ -54,8 +54,7 @@ class Schema(abc.ABC):
     type: ClassVar[SchemaType]
 
     text: str
-    """The canonical text, which a registry stores. Two schemas with the same references are the
-    same if these are equal."""
+    """The canonical text, which a registry stores."""
 
     flaw: str = ""
     """Why a registry refuses this schema as a new one, although other registries have stored such
@@ -74,6 +73,19 @@ class Schema(abc.ABC):
     @abc.abstractmethod
     def normalized(self) -> str:
         """The text for `normalize=true`, in which also the order that has no meaning is fixed."""
+
+    def identity(self) -> str:
+        """A text that is equal for the schemas that Confluent's registry takes for the same one
+        (`ParsedSchema.equivalent`), however a client has printed them."""
+        return self.text
+
+    def resolved(self) -> str:
+        """The text for `format=resolved`, in which Avro writes out the types of its references."""
+        return self.text
+
+    def type_names(self) -> list[str]:
+        """The full names of the outermost records or messages, or the title of a JSON Schema."""
+        return []
 
     def serialized(self) -> str:
         """The text for `format=serialized`, which only differs for Protobuf."""
