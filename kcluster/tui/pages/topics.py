@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from kcluster.client.admin import Admin
 from kcluster.config.topics import TOPIC_SETTINGS
+from kcluster.errors import UsageError
 from kcluster.tui import figures, keys, topic_actions
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
+from kcluster.tui.pages.schemas import Schemas, subjects_of
 from kcluster.tui.topic_figures import RETENTION, TopicFigures, leader_of, topic_figures
 
 DEFAULTS_MS = 5_000
@@ -59,6 +62,7 @@ class Topics(ListPage[TopicFigures]):
         Key("d", "delete", "d", "delete", "delete the topic", breaks=True),
         Key("x", "clean_up", "x", "clean up", "apply the retention and compaction of the topic now",
             breaks=True, only="local"),
+        Key("i", "schemas", "i", "schemas", "show the latest schemas of the topic"),
         keys.FILTER,
         keys.ORDER._replace(brief=""),
     )  # fmt: skip
@@ -81,6 +85,7 @@ class Topics(ListPage[TopicFigures]):
             self._defaults, self.every_s = {}, EXTERNAL_DEFAULTS_S
             self.nothing = "no topics that this user may see"
         self._admin: Admin | None = None
+        self._subjects: frozenset[str] = frozenset()
 
     # --- data -----------------------------------------------------------------------------
 
@@ -117,6 +122,12 @@ class Topics(ListPage[TopicFigures]):
         found.sort(key=lambda topic: topic.is_internal)
 
     def fetch(self) -> Mapping[str, str]:
+        if self.view.registry is not None:
+            with suppress(UsageError):  # The page of the schemas says what has failed.
+                self._subjects = frozenset(self.view.registry.subjects())
+        return self._fetch_defaults()
+
+    def _fetch_defaults(self) -> Mapping[str, str]:
         """The settings that topics take from the brokers. For each setting of retention, a topic
         is described that has no value of its own."""
         snapshot = self.view.snapshot
@@ -226,10 +237,19 @@ class Topics(ListPage[TopicFigures]):
         own = _settings(topic.settings) if topic.settings else "all as the brokers have them"
         if topic.settings or not self._are_settings_refused:
             rows.append(((" settings  ", "label"), (clean(own), "")))
-        rows += partition_rows(topic, width - 2, room - 1)
+        if subjects := subjects_of(topic.name, self._subjects):
+            rows.append(((" subjects  ", "label"), (clean("  ".join(subjects)), "")))
+        rows += partition_rows(topic, width - 2, room - 1 - bool(subjects))
         return box(clean(topic.name), rows, width, len(rows) + 2, self.view.symbols)
 
     # --- keys -----------------------------------------------------------------------------
+
+    def active_keys(self) -> Sequence[Key]:
+        return [key for key in self.keys if key.action != "schemas" or self.view.registry]
+
+    def on_schemas(self) -> None:
+        if (topic := self.chosen()) is not None:
+            self.host.open(Schemas(self.host, topic.name))
 
     def enter(self) -> None:
         topic = self.chosen()

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from kcluster.wire.records import Record
+from tests.registry import served
 from tests.tui.examples import NOON_MS
 from tests.tui.pages.conftest import Screen
 from tests.tui.test_pictures import assert_golden
@@ -127,3 +128,18 @@ def test_defaults_of_the_brokers_count_also_if_each_topic_has_settings(screen: S
     start = ("T", ["compact"], "slash", *"made", "enter")
     screen.see(LARGE, *start, "w", "k", "ctrl+s", ["records with the key k"])
     assert not screen.commands
+
+
+def test_a_topic_shows_its_subjects_and_their_latest_schemas(screen: Screen) -> None:
+    choose = ("T", "slash", *"made", "enter")
+    with served.running() as registry:
+        registry.add("made-value", served.record("Order", item="string", price="long"))
+        registry.add("made-value", served.record("Order", item="string"))
+        registry.add("other-value", "string")
+        screen.view.registry = registry.client
+        text = screen.see(
+            LARGE, *choose, ["subjects  made-value", "i schemas"],
+            "i", ["made-value: version 2, id 2, AVRO", '"name": "item"'],
+        )  # fmt: skip
+    assert "price" not in text and "other-value" not in text
+    screen.see(LARGE, *choose, "i", ["cannot reach the schema registry"])

@@ -1,0 +1,54 @@
+"""The latest schema of each subject of a topic."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from kcluster.tui.lines import Line, clean
+from kcluster.tui.page import Host
+from kcluster.tui.record_text import AUTO, in_lines
+from kcluster.tui.scroll_page import ScrollPage
+
+if TYPE_CHECKING:
+    from kcluster.registry.client import Entry
+
+
+def subjects_of(topic: str, subjects: Collection[str]) -> list[str]:
+    """The subjects that serializers use for this topic by default (TopicNameStrategy)."""
+    return [name for name in (f"{topic}-key", f"{topic}-value") if name in subjects]
+
+
+class Schemas(ScrollPage):
+    name = "Schemas"
+    every_s = 5.0
+
+    def __init__(self, host: Host, topic: str) -> None:
+        super().__init__(host)
+        self._topic = topic
+        self._entries: list[Entry] = []
+        self._note = "asking the schema registry"
+
+    def title(self) -> str:
+        return f"schemas of {clean(self._topic)}"
+
+    def fetch(self) -> list[Entry]:
+        registry = self.view.registry
+        assert registry is not None
+        return [registry.version(name) for name in subjects_of(self._topic, registry.subjects())]
+
+    def fetched(self, found: list[Entry]) -> None:
+        self._entries = found
+        self._note = "" if found else "the schema registry has no subject for this topic"
+
+    def failed(self, problem: str) -> None:
+        self._note = problem
+
+    def text(self, width: int) -> list[Line]:
+        lines: list[Line] = [((f" {clean(self._note)}", "dim"),)] if self._note else []
+        for each in self._entries:
+            head = f" {each.subject}: version {each.version}, id {each.id}, {each.type}"
+            lines.append(((clean(head), "label"),))
+            rows = in_lines(each.schema.encode(errors="replace"), AUTO, width - 3)
+            lines += [((f"   {row}", ""),) for row in rows]
+        return lines
