@@ -6,7 +6,7 @@ import enum
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 
 import typer
 
@@ -30,11 +30,15 @@ from kcluster.errors import ApiError, UsageError
 from kcluster.files import encodings
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
+from kcluster.wire.schema_ids import HEADER_ENDING
 
 app = typer.Typer()
 
 TIMEOUT_MS_MAX = 0x7FFFFFFF
 """The longest timeout that Kafka's protocol can express, over 24 days."""
+
+REGISTRY_S = 1.0
+"""How long plain records wait for the response of a registry, which is only needed for a note."""
 
 
 class InputFormat(enum.StrEnum):
@@ -173,6 +177,7 @@ def produce(
 
         with login.required_registry(cluster, bootstrap, registry) as client:
             parse, key_bytes = encoding_parser(client, topic, schemas, parse, key_bytes), None
+    checks_subject = schema is None
     with (
         records.reach(cluster, bootstrap) as transport,
         # Its background thread must not use the transport while that is closed.
@@ -204,6 +209,9 @@ def produce(
                         )
                     for number, line in enumerate(lines(), 1):
                         if (record := parse(line, number)) is not None:
+                            if checks_subject and _is_plain(record):
+                                checks_subject = False
+                                _note_subject(topic, cluster, bootstrap, registry)
                             sender.send(record, key_bytes, headers, partition)
             except KeyboardInterrupt:
                 output.note("")
@@ -212,6 +220,26 @@ def produce(
                 sender.fail(problem)
             else:
                 sender.finish()
+
+
+def _is_plain(record: Input) -> bool:
+    """Whether a record has a value that names no schema."""
+    if not record.value or record.value[0] == 0:
+        return False
+    return not any(name.endswith(HEADER_ENDING.decode()) for name, _ in record.headers)
+
+
+def _note_subject(topic: str, cluster: str, bootstrap: str | None, url: str | None) -> None:
+    """Say so if the topic has a subject, because deserializers fail at plain values."""
+    subject = f"{topic}-value"
+    with suppress(UsageError), login.registry(cluster, bootstrap, url) or nullcontext() as client:
+        if client is not None:
+            client.timeout_s, client.patience_s = REGISTRY_S, 0
+            client.version(subject)
+            output.note(
+                f"topic {topic} has the subject {subject}, but these values are written without a"
+                f" schema, so its deserializers cannot read them; --schema {subject} encodes them"
+            )
 
 
 def _timeout_ms(option: str, text: str) -> int:

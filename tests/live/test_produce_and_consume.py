@@ -338,3 +338,19 @@ def test_a_member_without_a_partition_says_so(cluster: LiveCluster, topic: str) 
             each.terminate()
         told.read()
     assert [each.wait() for each in members] == [143, 143]
+
+
+def test_plain_values_for_a_topic_with_a_subject_get_one_note(
+    cluster: LiveCluster, topic: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def notes(*words: str) -> int:
+        at = ("-b", cluster.bootstrap, "--registry", registry.url)
+        assert main.run(["produce", topic, *words, *at]) == 0
+        return capfd.readouterr().err.count(f"--schema {topic}-value encodes them")
+
+    with served.running() as registry:
+        assert notes("tea") == 0
+        registry.add(f"{topic}-value", "string")
+        assert notes("tea") == 1
+        assert notes("tea", "--schema", f"{topic}-value") == 0
+    assert notes("tea") == 0, "a registry that is down does not keep records from being written"
