@@ -77,8 +77,8 @@ def run(
     The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
     could be checked, or fewer than --min-faults struck. The verdict always names the exit code of
-    the program. The program shares the standard output, so get a file with the verdict from
-    kcluster chaos report afterwards.
+    the program. The program shares the standard output, so use kcluster chaos report to get a
+    file with the verdict.
 
     \b
     kcluster chaos run kill-leader

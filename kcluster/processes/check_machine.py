@@ -111,7 +111,7 @@ def requirements() -> list[str]:
 def check_extra(name: str) -> Finding:
     """A missing extra is only a warning, because clusters run without it."""
     extra = EXTRAS[name]
-    # Each `uv tool install` removes the extras that it does not name, so each hint names all.
+    # The command of uv removes the extras that it does not name, so each hint names all.
     found = check_dependencies(list(extra.modules), *EXTRAS)
     verdict = OK if found.verdict == OK else WARNING
     return Finding("extra", verdict, f"{name}, for {extra.purpose}: {found.text}", found.hint)

@@ -66,7 +66,7 @@ def test_each_format_says_first_how_many_faults_struck(
 
 
 def test_too_few_faults_do_not_hide_lost_records() -> None:
-    report = with_faults(lost(), 0, 1, has_program=True)
+    report = with_faults(lost(), 0, 1, has_program=False)
     assert (report.verdict, report.exit_code) == ("violated", 11)
     assert failed_cases(report) == [junit.FAULTS, "no acknowledged record is lost"]
 
