@@ -20,6 +20,9 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+from kcluster import command_hints
+from kcluster.cli import output
+
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -39,6 +42,15 @@ def _examples_depend_on_the_seed_alone() -> Iterator[None]:
         if settings().derandomize:
             patch.setattr(providers, "_get_local_constants", providers.Constants)
         yield
+
+
+@pytest.fixture(autouse=True)
+def _no_command_line(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Reset what a command line stores in global variables: its -q, -c and -b."""
+    monkeypatch.setattr(output, "_is_quiet", False)
+    command_hints.remember([])
+    yield
+    command_hints.remember([])
 
 
 @pytest.fixture(scope="session")

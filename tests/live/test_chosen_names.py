@@ -76,7 +76,10 @@ def named(live_home: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
             assert (done := run(line, cluster)).returncode == 0, done.stderr
         with (
             Admin(cluster=cluster.name) as admin,
-            Producer(cluster=cluster.name, transactional_id=NAME) as producer,
+            # The transaction has to stay open for all tests of this file.
+            Producer(
+                cluster=cluster.name, transactional_id=NAME, transaction_timeout_ms=900_000
+            ) as producer,
             producer.transaction(),
             ShareConsumer(cluster=cluster.name, topics=TP.topic, group=SHARED) as sharing,
         ):

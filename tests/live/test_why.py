@@ -54,13 +54,16 @@ def test_the_timeline_of_a_kill_is_whole_and_in_order_and_why_names_its_cause(
             assert load.wait(COMMAND_S) == 0
     steps = told["timeline"]
     assert told["reached"] == "recovered"
-    assert [step["event"] for step in steps] == ORDER
+    # One partition can have its first write before the last partition has its leader.
+    early_write = [*ORDER[:3], "first_write", "elected", *ORDER[5:]]
+    assert [step["event"] for step in steps] in (ORDER, early_write)
     assert {step["id"] for step in steps} == {victim}
     times = [step["ms"] for step in steps]
     assert times == sorted(times)
     by_name = {step["event"]: step for step in steps}
     assert by_name["elected"]["partitions"] >= 1
     assert 0 < by_name["elected"]["first_ms"] <= by_name["elected"]["ms"]
+    assert by_name["elected"]["first_ms"] <= by_name["first_write"]["ms"]
     assert by_name["in_sync"]["partitions"] >= 1
     assert not any(step["is_late"] for step in steps)
     outages = Outages()
