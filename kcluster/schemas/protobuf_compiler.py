@@ -44,11 +44,12 @@ _SYNTAX_ERROR: Final = re.compile(
 )
 """How the messages of protoc's tokenizer and parser begin."""
 
-_OUTPUTS_MAX: Final = 128
-_OUTPUT_BYTES_MAX: Final = 16 << 10
-_outputs: dict[bytes, bytes] = {}
-"""What protoc wrote lately, by the hash of its input. Each serializer that starts sends the same
-schemas several times."""
+_OUTPUTS_MAX: Final = 2000
+_OUTPUTS_BYTES_MAX: Final = 4 << 20
+_outputs: dict[bytes, bytes | str] = {}
+"""The descriptors that protoc wrote lately, or its reasons for `Unlinked`, by the hash of its
+input. Each serializer that starts sends the same schemas several times. The oldest comes first."""
+_outputs_lock: Final = threading.Lock()
 
 
 class Unlinked(InvalidSchema):
@@ -129,6 +130,16 @@ def without_custom_options(text: str, files: Container[str]) -> str:
     return "".join(pieces) + text[copied:]
 
 
+def numbered_names(text: str) -> Iterator[str]:
+    """The names of the fields and enum values of a text. It leaves out the names that a map has in
+    only one of its forms, and `default`, whose number can be printed as `inf`."""
+    tokens = [token for token in _TOKEN.findall(text) if token]
+    for before, name, sign, number in zip(tokens, tokens[1:], tokens[2:], tokens[3:], strict=False):
+        is_name = sign == "=" and name.isidentifier() and not before.endswith(".")
+        if is_name and number[0] in "-0123456789" and name not in ("key", "value", "default"):
+            yield name
+
+
 def _unquoted(token: str) -> str:
     try:
         return text_encoding.CUnescape(token[1:-1]).decode()
@@ -166,20 +177,29 @@ def compiled(
 
 def _output(descriptors: bytes, text: bytes) -> bytes:
     key = hashlib.sha256(descriptors).digest() + hashlib.sha256(text).digest()
-    if output := _outputs.get(key):
-        return output
+    output = _outputs.get(key) or _new_output(descriptors, text)
+    with _outputs_lock:
+        _outputs.pop(key, None)
+        _outputs[key] = output
+        size = sum(map(len, _outputs.values()))
+        while size > _OUTPUTS_BYTES_MAX or len(_outputs) > _OUTPUTS_MAX:
+            size -= len(_outputs.pop(next(iter(_outputs))))
+    if isinstance(output, str):
+        raise Unlinked(output)
+    return output
+
+
+def _new_output(descriptors: bytes, text: bytes) -> bytes | str:
     with tempfile.TemporaryDirectory(prefix="kcluster-protoc-") as name:
         directory = Path(name)
         (directory / "in").write_bytes(descriptors)
         if text:
             (directory / _NAME).write_bytes(text)
-        _run_protoc(directory)
-        output = (directory / "out").read_bytes()
-    if len(output) <= _OUTPUT_BYTES_MAX:
-        if len(_outputs) >= _OUTPUTS_MAX:
-            _outputs.clear()
-        _outputs[key] = output
-    return output
+        try:
+            _run_protoc(directory)
+        except Unlinked as error:
+            return str(error)
+        return (directory / "out").read_bytes()
 
 
 def _run_protoc(directory: Path) -> None:

@@ -30,6 +30,7 @@ from kcluster.schemas.protobuf_compiler import (
     Unlinked,
     compiled,
     import_lists,
+    numbered_names,
     scope_of,
     without_custom_options,
 )
@@ -180,6 +181,20 @@ class ProtobufSchema(Schema):
         if self.flaw:
             return self.text
         return self._printed(normalize=True) or self.text  # empty for a proto2 file without content
+
+    def identity(self, *, normalize: bool = False) -> str:
+        if self.flaw:
+            return self.text
+        has_entries = not normalize and Source(self.text).map_entries > 0
+        return self._printed(types_last=True, normalize=normalize, keep_map_entries=has_entries)
+
+    @classmethod
+    def outline(cls, text: str) -> str:
+        """The sorted names of the fields and enum values, which are found without protoc."""
+        return " ".join(sorted(numbered_names(text)))
+
+    def type_names(self) -> list[str]:
+        return [f"{scope_of(self._file)}.{each.name}"[1:] for each in self._file.message_type]
 
     def serialized(self) -> str:
         if not self._is_compiled:

@@ -70,13 +70,18 @@ class Printer:
         *,
         normalize: bool = False,
         keep_map_entries: bool = False,
+        types_last: bool = False,
     ) -> None:
         """`pool` has these files, and with them the definitions of custom options.
 
         With `keep_map_entries`, the entry of a map stays a message where the position of another
-        message depends on it, because Java counts only the messages that the text shows."""
+        message depends on it, because Java counts only the messages that the text shows.
+
+        With `types_last`, groups follow the other fields, and nested types follow all fields, as in
+        Confluent's `ProtobufSchemaUtils.toString`. That text is only for comparisons."""
         self._file, self._pool = file, pool
         self._normalize, self._keep_map_entries = normalize, keep_map_entries
+        self._types_last = types_last
         self._messages = dict(messages_in(file))
         self._symbols = {name for each in (file, *imported) for name in _symbols(each)}
         self._generated: dict[str, Field] = {}
@@ -147,7 +152,7 @@ class Printer:
         oneofs: dict[str, list[str]] = {}
         for field in self._ordered(message.field):
             oneof = oneof_of(field, message)
-            while field.type_name in self._generated and nested:
+            while field.type_name in self._generated and nested and not self._types_last:
                 earlier = self._types([nested.popleft()], [], scope)
                 if not earlier:
                     break
@@ -246,6 +251,8 @@ class Printer:
         return [f"reserved {each};\n" for each in (*(_range(*r, last) for r in ranges), *names)]
 
     def _ordered(self, fields: Iterable[Field]) -> Iterable[Field]:
+        if self._types_last:
+            fields = sorted(fields, key=lambda field: field.type == Field.TYPE_GROUP)
         return sorted(fields, key=lambda field: field.number) if self._normalize else fields
 
     def _name(self, full: str, scope: str) -> str:

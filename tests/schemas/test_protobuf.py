@@ -208,9 +208,13 @@ def test_a_wrong_schema_is_refused_with_the_reason(text: str, reason: str) -> No
 
 def test_protoc_does_not_run_again_for_the_same_schema(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(protobuf_compiler, "_outputs", {})
-    first = parse(SchemaType.PROTOBUF, EDITION, {})
+    large = f'option java_package = "{"a" * 20_000}";'
+    texts = [parse(SchemaType.PROTOBUF, text, {}).text for text in (EDITION, large)]
     monkeypatch.delattr(protobuf_compiler, "_run_protoc")
-    assert parse(SchemaType.PROTOBUF, EDITION, {}).text == first.text
+    assert [parse(SchemaType.PROTOBUF, text, {}).text for text in texts] == texts
+    monkeypatch.setattr(protobuf_compiler, "_OUTPUTS_BYTES_MAX", 20_000)
+    parse(SchemaType.PROTOBUF, EDITION, {})
+    assert len(protobuf_compiler._outputs) == 1
 
 
 def test_protoc_is_stopped_at_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -325,3 +329,47 @@ def test_a_wrong_value_is_refused() -> None:
         proto(SHOP).encode({}, message="Part")
     with pytest.raises(InvalidValue, match="missing required fields: raw"):
         proto(PROTO2).encode({})
+
+
+SEAL, TAGS = "message Seal { int32 id = 1; }", "map<string, Seal> tags = 1;"
+ENTRY = "message TagsEntry { option map_entry = true; string key = 1; .Crate.Seal value = 2; }"
+ENTRIES = "repeated .Crate.TagsEntry tags = 1;"
+
+
+def crate(*parts: str) -> ProtobufSchema:
+    schema = proto(f"{PROTO3}message Crate {{ {' '.join(parts)} }}")
+    assert isinstance(schema, ProtobufSchema)
+    return schema
+
+
+@pytest.mark.parametrize("normalize", [False, True])
+def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it(normalize: bool) -> None:
+    stored = crate(SEAL, TAGS)
+    assert stored.text.index("message Seal") < stored.text.index("map<")
+    for printed in crate(TAGS, SEAL), crate(ENTRIES, SEAL, ENTRY):
+        assert printed.identity(normalize=normalize) == stored.identity(normalize=normalize)
+
+
+def test_java_prints_groups_after_the_other_fields() -> None:
+    group = "optional group G = 2 {}"
+    first, second = (proto(f"message A {{ {body} }}") for body in (group + ONE, ONE + group))
+    assert first.identity() == second.identity()
+
+
+def test_schemas_in_which_java_finds_a_type_at_other_positions_differ() -> None:
+    schemas = crate(SEAL, TAGS), crate(ENTRIES, ENTRY, SEAL), crate("message B {}", SEAL, TAGS)
+    assert len({each.identity() for each in (*schemas, crate(SEAL, "message B {}", TAGS))}) == 4
+
+
+def test_the_outline_tells_versions_apart_but_not_the_forms_of_one() -> None:
+    outline = ProtobufSchema.outline
+    for text in SHOP, PROTO2, EDITION:
+        assert outline(text) == outline(proto(text).normalized()) != outline(text + ONE)
+    assert outline(SEAL + TAGS) == outline(f"{ENTRIES} {ENTRY} {SEAL} // int32 old = 2;")
+    assert outline("int32 a = 0x1 [(b).c = 1, (d) = 2, default = 1e999];") == "a"
+    assert outline(proto(SHOP).serialized()) == ""
+
+
+def test_the_outermost_messages_are_the_named_types() -> None:
+    assert proto(SHOP).type_names() == ["shop.Order", "shop.Item"]
+    assert proto(EDITION).type_names() == ["A"]
