@@ -3,6 +3,10 @@
 protoc runs in a short-lived process, so that its memory and its crashes stay out of this one. It
 gets all imported files as descriptors. It would look for each import on the disk first, also in the
 `include` directory beside Python, so every imported name gets a prefix that no file there has.
+
+Confluent's parser accepts fields whose names in JSON collide, enums that do not begin with 0, and
+enum values that share a number. protoc gets such a file with options and enum values that make it
+valid, and these additions are removed from its output.
 """
 
 from __future__ import annotations
@@ -14,11 +18,17 @@ import tempfile
 import threading
 from collections.abc import Container, Iterable, Iterator, MutableSequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import grpc_tools
 from google.protobuf import text_encoding
-from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pb2 import (
+    DescriptorProto,
+    EnumDescriptorProto,
+    EnumValueDescriptorProto,
+    FileDescriptorProto,
+    FileDescriptorSet,
+)
 
 from kcluster import interpreter
 from kcluster.errors import KclusterError
@@ -29,6 +39,14 @@ SECONDS_MAX: Final = 10
 
 META: Final = "confluent/meta.proto"
 
+ADDED: Final = "kcluster_added_"
+"""How the names of added enum values begin, and the reserved names that mark added options."""
+
+_LENIENT_OPTIONS: Final = {
+    "message": "deprecated_legacy_json_field_conflicts",
+    "enum": "allow_alias",
+}
+_TOO_STRICT: Final = re.compile("JSON name|first enum value must be zero|uses the same enum value")
 _PREFIX: Final = "kcluster-import:"
 _NAME: Final = "schema.proto"
 _MAP_ENTRY: Final = "kcluster_map_entry"
@@ -147,6 +165,66 @@ def _unquoted(token: str) -> str:
         raise InvalidSchema(f"the import {token[:200]} is not a valid string") from None
 
 
+def _relaxed_text(text: str) -> str:
+    """Makes the additions of `relax` to all messages and enums of a text."""
+    pieces, copied, before = [], 0, ("", "")
+    missing: list[str | None] = []
+    """For each open block, the option that it still needs."""
+    for match in _TOKEN.finditer(text):
+        if not (token := match["token"]):
+            continue
+        if token == "{":
+            missing.append(_LENIENT_OPTIONS.get(before[0]) if before[1].isidentifier() else None)
+            if missing[-1] and before[0] == "enum":
+                pieces += [text[copied : match.end()], *(f"{x} = 0;" for x in _zeros(before[1]))]
+                copied = match.end()
+        elif missing and (before[1], token) == ("option", missing[-1]):
+            missing[-1] = None
+        elif token == "}" and missing and (option := missing.pop()):
+            pieces += [text[copied : match.start()], f'option {option} = true; reserved "{ADDED}";']
+            copied = match.start()
+        before = (before[1], token)
+    return "".join(pieces) + text[copied:]
+
+
+def _zeros(enum: str) -> list[str]:
+    """There are two added values, because protoc refuses `allow_alias` without an alias."""
+    return [f"{ADDED}{number}_{enum}" for number in (1, 2)]
+
+
+def relax(file: FileDescriptorProto) -> None:
+    """Adds what protoc and a pool need to accept a file that only Confluent's parser accepts."""
+    if file.syntax == "editions":  # Confluent's parser has no editions.
+        return
+    for _, message in messages_in(file):
+        if not message.options.HasField("deprecated_legacy_json_field_conflicts"):
+            message.options.deprecated_legacy_json_field_conflicts = True
+            message.reserved_name.append(ADDED)
+    for _, enum in enums_in(file):
+        numbers = [value.number for value in enum.value]
+        needs_zero = file.syntax == "proto3" and any(numbers[:1])
+        for name in _zeros(enum.name) if needs_zero else ():
+            enum.value.insert(0, EnumValueDescriptorProto(name=name, number=0))
+        if (needs_zero or len(set(numbers)) < len(numbers)) and not enum.options.allow_alias:
+            enum.options.allow_alias = True
+            enum.reserved_name.append(ADDED)
+
+
+def _remove_additions(file: FileDescriptorProto) -> None:
+    for kind, definitions in ("message", messages_in(file)), ("enum", enums_in(file)):
+        each: Any
+        for _, each in definitions:
+            if kind == "enum" and each.value[0].name.startswith(ADDED):
+                del each.value[:2]
+                if not each.value:
+                    raise Unlinked(f"the enum {each.name} has no value")
+            if ADDED in each.reserved_name:
+                each.reserved_name.remove(ADDED)
+                each.options.ClearField(_LENIENT_OPTIONS[kind])
+                if not each.options.ByteSize():
+                    each.ClearField("options")
+
+
 def compiled(
     source: Source | FileDescriptorProto, imported: Iterable[FileDescriptorProto]
 ) -> FileDescriptorProto:
@@ -158,10 +236,21 @@ def compiled(
         given.file.append(source)
         given.file[-1].name = _NAME
     for file in given.file:
+        relax(file)
         for names in import_lists(file):
             names[:] = [_PREFIX + name for name in names]
-    text = source.for_protoc.encode(errors="replace") if isinstance(source, Source) else b""
-    file = FileDescriptorSet.FromString(_output(given.SerializeToString(), text)).file[0]
+    text = source.for_protoc if isinstance(source, Source) else ""
+    try:
+        output = _output(given.SerializeToString(), text.encode(errors="replace"))
+    except Unlinked as error:
+        if (
+            not _TOO_STRICT.search(str(error))
+            or next(filter(None, _TOKEN.findall(text)), "") == "edition"
+        ):
+            raise
+        output = _output(given.SerializeToString(), _relaxed_text(text).encode(errors="replace"))
+    file = FileDescriptorSet.FromString(output).file[0]
+    _remove_additions(file)
     for names in import_lists(file):
         names[:] = [name.removeprefix(_PREFIX) for name in names]
     if isinstance(source, Source) and source.map_entries:
@@ -248,6 +337,13 @@ def messages_in(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProt
     for name, message in found:
         yield name, message
         found += [(f"{name}.{nested.name}", nested) for nested in message.nested_type]
+
+
+def enums_in(file: FileDescriptorProto) -> Iterator[tuple[str, EnumDescriptorProto]]:
+    """All enum types, each with its full name."""
+    yield from ((f"{scope_of(file)}.{enum.name}", enum) for enum in file.enum_type)
+    for scope, message in messages_in(file):
+        yield from ((f"{scope}.{enum.name}", enum) for enum in message.enum_type)
 
 
 def scope_of(file: FileDescriptorProto) -> str:

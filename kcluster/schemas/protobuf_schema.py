@@ -13,10 +13,9 @@ import functools
 import graphlib
 import importlib
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, cast
+from typing import Final
 
 import google.type
-from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
@@ -35,6 +34,7 @@ from kcluster.schemas.protobuf_compiler import (
     without_custom_options,
 )
 from kcluster.schemas.protobuf_text import Printer
+from kcluster.schemas.protobuf_values import fill, pool_of, value_of
 from kcluster.schemas.schema import (
     DEPTH_MAX,
     TEXT_BYTES_MAX,
@@ -161,13 +161,8 @@ class ProtobufSchema(Schema):
             raise InvalidSchema(f"the imports form a circle: {', '.join(error.args[1])}") from None
 
     def _new_pool(self) -> DescriptorPool:
-        pool = DescriptorPool()
-        try:
-            for file in (*self._imported, _named(self._file, _OWN_FILE)):
-                pool.AddSerializedFile(file.SerializeToString())
-        except TypeError as error:
-            raise InvalidSchema(str(error)) from None
-        return pool
+        files = [_named(file, file.name) for file in self._imported]
+        return pool_of([*files, _named(self._file, _OWN_FILE)])
 
     @functools.cached_property
     def _pool(self) -> DescriptorPool:
@@ -182,11 +177,11 @@ class ProtobufSchema(Schema):
             return self.text
         return self._printed(normalize=True) or self.text  # empty for a proto2 file without content
 
-    def identity(self, *, normalize: bool = False) -> str:
+    def identity(self) -> str:
         if self.flaw:
             return self.text
-        has_entries = not normalize and Source(self.text).map_entries > 0
-        return self._printed(types_last=True, normalize=normalize, keep_map_entries=has_entries)
+        has_entries = Source(self.text).map_entries > 0
+        return self._printed(types_last=True, keep_map_entries=has_entries)
 
     @classmethod
     def outline(cls, text: str) -> str:
@@ -214,12 +209,7 @@ class ProtobufSchema(Schema):
         message = self._new_message(path)
         try:
             message.ParseFromString(data[start:])
-            return json_format.MessageToDict(
-                message,
-                always_print_fields_with_no_presence=True,
-                preserving_proto_field_name=True,
-                descriptor_pool=self._pool,
-            )
+            return value_of(message, self._pool)
         except Exception as error:  # the library raises many kinds for a wrong value
             raise InvalidValue(f"the data is no {message.DESCRIPTOR.full_name}: {error}") from None
 
@@ -230,7 +220,7 @@ class ProtobufSchema(Schema):
         if not isinstance(value, dict) and not name.startswith("google.protobuf."):
             raise InvalidValue(f"a value of {name} has to be a JSON object")
         try:
-            json_format.ParseDict(cast(Any, value), filled, descriptor_pool=self._pool)
+            fill(filled, value, self._pool)
             return _path_bytes(path) + filled.SerializeToString(deterministic=True)
         except Exception as error:  # the library raises many kinds for a wrong value
             raise InvalidValue(f"the value is no {name}: {' '.join(str(error).split())}") from None

@@ -2,6 +2,7 @@
 
 import base64
 import functools
+from decimal import Decimal
 
 import pytest
 from google.protobuf import text_format, timestamp_pb2
@@ -336,18 +337,15 @@ ENTRY = "message TagsEntry { option map_entry = true; string key = 1; .Crate.Sea
 ENTRIES = "repeated .Crate.TagsEntry tags = 1;"
 
 
-def crate(*parts: str) -> ProtobufSchema:
-    schema = proto(f"{PROTO3}message Crate {{ {' '.join(parts)} }}")
-    assert isinstance(schema, ProtobufSchema)
-    return schema
+def crate(*parts: str) -> Schema:
+    return proto(f"{PROTO3}message Crate {{ {' '.join(parts)} }}")
 
 
-@pytest.mark.parametrize("normalize", [False, True])
-def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it(normalize: bool) -> None:
+def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it() -> None:
     stored = crate(SEAL, TAGS)
     assert stored.text.index("message Seal") < stored.text.index("map<")
     for printed in crate(TAGS, SEAL), crate(ENTRIES, SEAL, ENTRY):
-        assert printed.identity(normalize=normalize) == stored.identity(normalize=normalize)
+        assert printed.identity() == stored.identity()
 
 
 def test_java_prints_groups_after_the_other_fields() -> None:
@@ -373,3 +371,92 @@ def test_the_outline_tells_versions_apart_but_not_the_forms_of_one() -> None:
 def test_the_outermost_messages_are_the_named_types() -> None:
     assert proto(SHOP).type_names() == ["shop.Order", "shop.Item"]
     assert proto(EDITION).type_names() == ["A"]
+
+
+LENIENT = """\
+syntax = "proto3";
+
+message Row {
+  int32 floor_2 = 1;
+  int32 floor2 = 2;
+  Size size = 3;
+  optional Size other = 4;
+  map<string, Late> late = 5;
+  Late last = 6;
+
+  enum Late {
+    ONE = 1;
+    ZERO = 0;
+    NONE = 0;
+  }
+}
+enum Size {
+  SMALL = 1;
+  LARGE = 2;
+}
+"""
+
+
+def test_what_only_confluents_parser_accepts_is_stored_as_it_is() -> None:
+    assert proto(LENIENT).text == proto(proto(LENIENT).serialized()).text == LENIENT
+    assert b"kcluster" not in base64.b64decode(proto(LENIENT).serialized())
+    assert proto(LENIENT).cannot_read(proto(LENIENT)) == []
+    with pytest.raises(InvalidSchema, match="has no value"):
+        proto(LENIENT + "enum Empty {}")
+
+
+def test_values_of_what_only_confluents_parser_accepts_are_as_in_java() -> None:
+    schema = proto(LENIENT)
+    value = {"floor_2": 1, "floor2": 2, "size": "LARGE", "late": {"a": "ZERO"}, "last": "ZERO"}
+    data = b"\0\x08\1\x10\2\x18\2*\5\n\1a\x10\0\x30\0"
+    assert (schema.encode(value), schema.decode(data)) == (data, value)
+    empty = {"floor_2": 0, "floor2": 0, "size": "SMALL", "late": {}, "last": "ONE"}
+    assert schema.decode(b"\0") == empty
+    assert schema.decode(b"\0\x18\0") == empty | {"size": 0}
+    user = proto(PROTO3 + 'import "row.proto"; message A { Size size = 1; }', row=schema)
+    assert user.decode(b"\0") == {"size": "SMALL"}
+
+
+KINDS = f"""{PROTO3}import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+import "google/protobuf/wrappers.proto";
+message A {{
+  optional int64 id = 1; repeated uint64 ids = 2; map<int64, int64> by_id = 3;
+  google.protobuf.Int64Value boxed = 4; optional double real = 5; optional float short = 6;
+  google.protobuf.Value free = 7; google.protobuf.Any any = 8; optional string text = 9;
+}}"""
+NO_KINDS: dict[str, object] = {"ids": [], "by_id": {}}
+
+
+def test_an_any_of_an_unknown_type_keeps_its_bytes() -> None:
+    unknown = NO_KINDS | {"id": "7", "any": {"@type": "x/B", "@bytes": "CAE="}}
+    data = b"\0\x08\7B\x09\n\3x/B\x12\2\x08\1"
+    assert (proto(KINDS).decode(data), proto(KINDS).encode(unknown)) == (unknown, data)
+    nested = NO_KINDS | {"any": {"@type": "x/A", **unknown}}
+    assert proto(KINDS).decode(proto(KINDS).encode(nested)) == nested
+
+
+@pytest.mark.parametrize(
+    "number", [Decimal("98765432109876543.0"), "98765432109876543.0", 1e18, 1.234567890123457e18]
+)
+def test_no_integer_passes_through_a_float(number: Decimal | str | float) -> None:
+    def value(n: object) -> dict[str, object]:
+        return {"id": n, "ids": [n], "by_id": {str(n): n}, "boxed": n}
+
+    exact = str(int(Decimal(str(number))))
+    assert proto(KINDS).decode(proto(KINDS).encode(value(number))) == value(exact)
+
+
+def test_fields_for_fractions_take_a_decimal() -> None:
+    names = "real", "short", "free"
+    data = proto(KINDS).encode(dict.fromkeys(names, Decimal("0.10000000000000000001")))
+    assert proto(KINDS).decode(data) == NO_KINDS | dict.fromkeys(names, 0.1)
+
+
+@pytest.mark.parametrize(
+    ("name", "number"),
+    [("id", "98765432109876543.5"), ("id", "1e999999999"), ("id", "1e19"), ("real", "1e999"),
+     ("short", "1e39"), ("free", "1e999"), ("text", "1.5")],
+)  # fmt: skip
+def test_a_decimal_that_its_field_cannot_hold_is_refused(name: str, number: str) -> None:
+    with pytest.raises(InvalidValue, match=name):
+        proto(KINDS).encode({name: Decimal(number)})
