@@ -216,8 +216,6 @@ def _remove_additions(file: FileDescriptorProto) -> None:
         for _, each in definitions:
             if kind == "enum" and each.value[0].name.startswith(ADDED):
                 del each.value[:2]
-                if not each.value:
-                    raise Unlinked(f"the enum {each.name} has no value")
             if ADDED in each.reserved_name:
                 each.reserved_name.remove(ADDED)
                 each.options.ClearField(_LENIENT_OPTIONS[kind])

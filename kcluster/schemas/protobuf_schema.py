@@ -185,7 +185,8 @@ class ProtobufSchema(Schema):
 
     @classmethod
     def outline(cls, text: str) -> str:
-        """The sorted names of the fields and enum values, which are found without protoc."""
+        """The sorted names of the fields and enum values, which are found without protoc. Texts
+        with different outlines are different schemas. A descriptor in base64 has an empty one."""
         return " ".join(sorted(numbered_names(text)))
 
     def type_names(self) -> list[str]:

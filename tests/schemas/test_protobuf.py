@@ -401,7 +401,7 @@ def test_what_only_confluents_parser_accepts_is_stored_as_it_is() -> None:
     assert proto(LENIENT).text == proto(proto(LENIENT).serialized()).text == LENIENT
     assert b"kcluster" not in base64.b64decode(proto(LENIENT).serialized())
     assert proto(LENIENT).cannot_read(proto(LENIENT)) == []
-    with pytest.raises(InvalidSchema, match="has no value"):
+    with pytest.raises(InvalidSchema, match="at least one value"):
         proto(LENIENT + "enum Empty {}")
 
 
