@@ -5,7 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.copying.mask_rules import CONSTANT, FieldPath, MaskRule, path_text
-from kcluster.copying.mask_search import Search, Way, deciding, into_fields, is_in_text, is_nested
+from kcluster.copying.mask_search import (
+    Search,
+    Way,
+    deciding,
+    into_field,
+    into_fields,
+    is_in_text,
+    is_nested,
+)
 from kcluster.copying.pseudonyms import Pseudonyms
 from kcluster.schemas import json_text
 from kcluster.schemas.avro_values import Branch
@@ -111,6 +119,11 @@ class FieldMasker:
     ) -> dict[str, Any]:
         if not searches:
             return {x: self.value(fields[x], searches, (*place, x), rule) for x in fields}
+        if fields.keys() == {"@type", "@bytes"} and not into_field(searches, "@bytes", fields):
+            for each in searches:
+                if each.way is not Way.ELSEWHERE and not each.rule.keeps:
+                    why = f"{each.rule} leads into an Any whose type the schema does not import"
+                    raise Unmaskable(why, f'the rule "null" for {path_text(place)}')
         self.parents_found.update(each.rule for each in searches if len(each.rest) == 1)
         return {
             name: self.value(fields[name], below, (*place, name), rule)

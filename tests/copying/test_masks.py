@@ -345,3 +345,13 @@ def test_the_secret_is_made_once_is_private_and_changes_the_label(
     [file] = (tmp_path / "new").iterdir()
     assert file.stat().st_mode & 0o777 == 0o600
     assert len({*labels, read('[t]\nkey = "text"').label("t")}) == 3
+
+
+def test_a_rule_that_leads_into_an_undecoded_any_refuses_the_record(read: Read) -> None:
+    text = """syntax = "proto3"; import "google/protobuf/any.proto";
+        message A { string email = 1; google.protobuf.Any extra = 2; }"""
+    value = {"email": ANN, "extra": {"@type": "x/B", "@bytes": "CAE="}}
+    new = in_schema(read, SchemaType.PROTOBUF, text, 'value.email = "email"', value)
+    assert new == value | {"email": of(ANN, "email")}
+    with pytest.raises(UsageError, match="leads into an Any"):
+        in_schema(read, SchemaType.PROTOBUF, text, 'value.extra.email = "email"', value)
