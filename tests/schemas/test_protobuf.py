@@ -2,6 +2,7 @@
 
 import base64
 import functools
+from decimal import Decimal
 
 import pytest
 from google.protobuf import text_format, timestamp_pb2
@@ -208,9 +209,13 @@ def test_a_wrong_schema_is_refused_with_the_reason(text: str, reason: str) -> No
 
 def test_protoc_does_not_run_again_for_the_same_schema(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(protobuf_compiler, "_outputs", {})
-    first = parse(SchemaType.PROTOBUF, EDITION, {})
+    large = f'option java_package = "{"a" * 20_000}";'
+    texts = [parse(SchemaType.PROTOBUF, text, {}).text for text in (EDITION, large)]
     monkeypatch.delattr(protobuf_compiler, "_run_protoc")
-    assert parse(SchemaType.PROTOBUF, EDITION, {}).text == first.text
+    assert [parse(SchemaType.PROTOBUF, text, {}).text for text in texts] == texts
+    monkeypatch.setattr(protobuf_compiler, "_OUTPUTS_BYTES_MAX", 20_000)
+    parse(SchemaType.PROTOBUF, EDITION, {})
+    assert len(protobuf_compiler._outputs) == 1
 
 
 def test_protoc_is_stopped_at_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -325,3 +330,133 @@ def test_a_wrong_value_is_refused() -> None:
         proto(SHOP).encode({}, message="Part")
     with pytest.raises(InvalidValue, match="missing required fields: raw"):
         proto(PROTO2).encode({})
+
+
+SEAL, TAGS = "message Seal { int32 id = 1; }", "map<string, Seal> tags = 1;"
+ENTRY = "message TagsEntry { option map_entry = true; string key = 1; .Crate.Seal value = 2; }"
+ENTRIES = "repeated .Crate.TagsEntry tags = 1;"
+
+
+def crate(*parts: str) -> Schema:
+    return proto(f"{PROTO3}message Crate {{ {' '.join(parts)} }}")
+
+
+def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it() -> None:
+    stored = crate(SEAL, TAGS)
+    assert stored.text.index("message Seal") < stored.text.index("map<")
+    for printed in crate(TAGS, SEAL), crate(ENTRIES, SEAL, ENTRY):
+        assert printed.identity() == stored.identity()
+
+
+def test_java_prints_groups_after_the_other_fields() -> None:
+    group = "optional group G = 2 {}"
+    first, second = (proto(f"message A {{ {body} }}") for body in (group + ONE, ONE + group))
+    assert first.identity() == second.identity()
+
+
+def test_schemas_in_which_java_finds_a_type_at_other_positions_differ() -> None:
+    schemas = crate(SEAL, TAGS), crate(ENTRIES, ENTRY, SEAL), crate("message B {}", SEAL, TAGS)
+    assert len({each.identity() for each in (*schemas, crate(SEAL, "message B {}", TAGS))}) == 4
+
+
+def test_the_outline_tells_versions_apart_but_not_the_forms_of_one() -> None:
+    outline = ProtobufSchema.outline
+    for text in SHOP, PROTO2, EDITION:
+        assert outline(text) == outline(proto(text).normalized()) != outline(text + ONE)
+    assert outline(SEAL + TAGS) == outline(f"{ENTRIES} {ENTRY} {SEAL} // int32 old = 2;")
+    assert outline("int32 a = 0x1 [(b).c = 1, (d) = 2, default = 1e999];") == "a"
+    assert outline(proto(SHOP).serialized()) == ""
+
+
+def test_the_outermost_messages_are_the_named_types() -> None:
+    assert proto(SHOP).type_names() == ["shop.Order", "shop.Item"]
+    assert proto(EDITION).type_names() == ["A"]
+
+
+LENIENT = """\
+syntax = "proto3";
+
+message Row {
+  int32 floor_2 = 1;
+  int32 floor2 = 2;
+  Size size = 3;
+  optional Size other = 4;
+  map<string, Late> late = 5;
+  Late last = 6;
+
+  enum Late {
+    ONE = 1;
+    ZERO = 0;
+    NONE = 0;
+  }
+}
+enum Size {
+  SMALL = 1;
+  LARGE = 2;
+}
+"""
+
+
+def test_what_only_confluents_parser_accepts_is_stored_as_it_is() -> None:
+    assert proto(LENIENT).text == proto(proto(LENIENT).serialized()).text == LENIENT
+    assert b"kcluster" not in base64.b64decode(proto(LENIENT).serialized())
+    assert proto(LENIENT).cannot_read(proto(LENIENT)) == []
+    with pytest.raises(InvalidSchema, match="at least one value"):
+        proto(LENIENT + "enum Empty {}")
+
+
+def test_values_of_what_only_confluents_parser_accepts_are_as_in_java() -> None:
+    schema = proto(LENIENT)
+    value = {"floor_2": 1, "floor2": 2, "size": "LARGE", "late": {"a": "ZERO"}, "last": "ZERO"}
+    data = b"\0\x08\1\x10\2\x18\2*\5\n\1a\x10\0\x30\0"
+    assert (schema.encode(value), schema.decode(data)) == (data, value)
+    empty = {"floor_2": 0, "floor2": 0, "size": "SMALL", "late": {}, "last": "ONE"}
+    assert schema.decode(b"\0") == empty
+    assert schema.decode(b"\0\x18\0") == empty | {"size": 0}
+    user = proto(PROTO3 + 'import "row.proto"; message A { Size size = 1; }', row=schema)
+    assert user.decode(b"\0") == {"size": "SMALL"}
+
+
+KINDS = f"""{PROTO3}import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+import "google/protobuf/wrappers.proto";
+message A {{
+  optional int64 id = 1; repeated uint64 ids = 2; map<int64, int64> by_id = 3;
+  google.protobuf.Int64Value boxed = 4; optional double real = 5; optional float short = 6;
+  google.protobuf.Value free = 7; google.protobuf.Any any = 8; optional string text = 9;
+}}"""
+NO_KINDS: dict[str, object] = {"ids": [], "by_id": {}}
+
+
+def test_an_any_of_an_unknown_type_keeps_its_bytes() -> None:
+    unknown = NO_KINDS | {"id": "7", "any": {"@type": "x/B", "@bytes": "CAE="}}
+    data = b"\0\x08\7B\x09\n\3x/B\x12\2\x08\1"
+    assert (proto(KINDS).decode(data), proto(KINDS).encode(unknown)) == (unknown, data)
+    nested = NO_KINDS | {"any": {"@type": "x/A", **unknown}}
+    assert proto(KINDS).decode(proto(KINDS).encode(nested)) == nested
+
+
+@pytest.mark.parametrize(
+    "number", [Decimal("98765432109876543.0"), "98765432109876543.0", 1e18, 1.234567890123457e18]
+)
+def test_no_integer_passes_through_a_float(number: Decimal | str | float) -> None:
+    def value(n: object) -> dict[str, object]:
+        return {"id": n, "ids": [n], "by_id": {str(n): n}, "boxed": n}
+
+    exact = str(int(Decimal(str(number))))
+    assert proto(KINDS).decode(proto(KINDS).encode(value(number))) == value(exact)
+
+
+def test_fields_for_fractions_take_a_decimal() -> None:
+    names = "real", "short", "free"
+    data = proto(KINDS).encode(dict.fromkeys(names, Decimal("0.10000000000000000001")))
+    assert proto(KINDS).decode(data) == NO_KINDS | dict.fromkeys(names, 0.1)
+
+
+@pytest.mark.parametrize(
+    ("name", "number"),
+    [("id", "98765432109876543.5"), ("id", "1e999999999"), ("id", "1e19"), ("real", "1e999"),
+     ("short", "1e39"), ("free", "1e999"), ("text", "1.5")],
+)  # fmt: skip
+def test_a_decimal_that_its_field_cannot_hold_is_refused(name: str, number: str) -> None:
+    with pytest.raises(InvalidValue, match=name):
+        proto(KINDS).encode({name: Decimal(number)})
