@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from typing import Any
 
 from kcluster.copying.mask_rules import CONSTANT, FieldPath, MaskRule, path_text
@@ -92,8 +93,10 @@ class FieldMasker:
             text = rule.kind.removeprefix(CONSTANT)
             if isinstance(value, bool):
                 return {"true": True, "false": False}[text]
-            constant = text if isinstance(value, str) else json_text.read(text, float)
-            if isinstance(value, str) or type(constant) in (int, float):
+            if isinstance(value, str):
+                return text
+            constant = json_text.read(text, json_text.float_if_exact)
+            if type(constant) in (int, float, Decimal):
                 return constant
         except (ValueError, KeyError):
             pass

@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from decimal import Decimal
 from typing import Any, Final
 
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema
@@ -84,7 +85,8 @@ def shown(value: object) -> str:
     """A value for a message. Arrays and objects are only named, because they can be huge."""
     if isinstance(value, list | dict):
         return "an array" if isinstance(value, list) else "an object"
-    text = json.dumps(value, ensure_ascii=False, default=repr)
+    is_exact = isinstance(value, Decimal)
+    text = str(value) if is_exact else json.dumps(value, ensure_ascii=False, default=repr)
     return text if len(text) <= 60 else f"{text[:60]}..."
 
 

@@ -15,7 +15,7 @@ from decimal import Decimal
 from itertools import chain
 from typing import Any, Final
 
-from kcluster.schemas.avro_logical_types import from_text, logical_type, to_text
+from kcluster.schemas.avro_logical_types import DIGITS_MAX, from_text, logical_type, to_text
 from kcluster.schemas.avro_types import INTEGERS, Type, listed, shown
 from kcluster.schemas.schema import DEPTH_MAX, InvalidValue
 from kcluster.wire import varint
@@ -27,13 +27,14 @@ conversion can take STEPS_FREE steps, and this many more for each byte of the en
 
 _STRING: Final = Type("string")
 _REALS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
+_NUMBERS: Final = (int, float, Decimal)
 _NOT_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 _FORMS: Final[dict[str, tuple[type, ...]]] = {
     "null": (type(None),),
     "boolean": (bool,),
     "array": (list,),
     **dict.fromkeys(("int", "long"), (int,)),
-    **dict.fromkeys(("float", "double"), (int, float, str)),
+    **dict.fromkeys(("float", "double"), (int, float, Decimal, str)),
     **dict.fromkeys(("string", "bytes", "fixed", "enum"), (str,)),
     **dict.fromkeys(("record", "map"), (dict,)),
 }
@@ -227,9 +228,8 @@ class _Writer:
             and not self._is_default
             and _is_logical(logical, type(value))
         ):
-            text = value if isinstance(value, str) else f"{Decimal(repr(value)):f}"
             try:
-                raw = from_text(logical, node, text)
+                raw = from_text(logical, node, value if isinstance(value, str) else _digits(value))
             except ValueError as error:
                 reason = str(error).partition(":")[0]
                 raise _Misfit(f"{shown(value)} is no {logical}: {reason}") from None
@@ -255,6 +255,8 @@ class _Writer:
         elif node.kind in _REALS:
             if isinstance(value, str) and value not in _NOT_FINITE.values():
                 raise ValueError
+            if isinstance(value, Decimal) and math.isinf(value):
+                raise OverflowError
             self.data += _REALS[node.kind].pack(float(value))
         elif isinstance(value, str):
             self._raw(node, value.encode("utf-8" if node.kind == "string" else "latin-1"))
@@ -312,9 +314,14 @@ class _Writer:
         self._long(0)
 
     def _union(self, node: Type, value: Any, depth: int) -> None:
-        """Takes the first branch that fits. The error is that of the first likely branch."""
+        """Takes the first branch that fits, but one that rounds a number only if no other fits.
+        The error is that of the first likely branch."""
         form: type = type(value)
-        alone = ((index, value) for index in _likely_branches(node, form))
+        likely = _likely_branches(node, form)
+        if len(likely) > 1 and form in _NUMBERS and not self._is_default:
+            self._steps += len(likely) // 16
+            likely = sorted(likely, key=lambda index: _rounding(node.inner[index], value))
+        alone = ((index, value) for index in likely)
         named = []
         if isinstance(value, dict) and len(value) == 1:
             positions = _positions(node)
@@ -335,7 +342,25 @@ class _Writer:
 
 
 def _is_logical(name: str, form: type) -> bool:
-    return form is str or (name == "decimal" and form in (int, float))
+    return form is str or (name == "decimal" and form in _NUMBERS)
+
+
+def _digits(number: float | Decimal) -> str:
+    """The number without an exponent. Raises ValueError."""
+    exact = Decimal(str(number))
+    if abs(exact.adjusted()) > DIGITS_MAX:
+        raise ValueError(f"it has more than {DIGITS_MAX:,} digits")
+    return f"{exact:f}"
+
+
+def _rounding(node: Type, number: float | Decimal) -> int:
+    """0 if the number would be read back as it is, else 1 for a double and 2 for a float."""
+    if node.kind not in _REALS:
+        return 0
+    with contextlib.suppress(InvalidValue):
+        if Decimal(str(decode(node, encode(node, number)))) == Decimal(str(number)):
+            return 0
+    return 1 if node.kind == "double" else 2
 
 
 @functools.lru_cache(maxsize=1024)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator, Mapping
-from decimal import Decimal
 
 from kcluster.schemas import json_text
 from kcluster.schemas.json_comparison import incompatibilities
@@ -54,7 +53,7 @@ class JsonSchema(Schema):
         """A number that a float would change is a Decimal. The value is not validated, just as
         Confluent's deserializer for Java does not validate it by default."""
         try:
-            return json_text.read(data, _float_if_exact)
+            return json_text.read(data, json_text.float_if_exact)
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
 
@@ -103,8 +102,3 @@ def _read(text: str) -> object:
         return json_text.read(text.removeprefix("\ufeff"))
     except ValueError as error:
         raise InvalidSchema(f"the schema cannot be read as JSON: {error}") from None
-
-
-def _float_if_exact(text: str) -> float | Decimal:
-    number, exact = float(text), Decimal(text)
-    return number if Decimal(repr(number)) == exact else exact

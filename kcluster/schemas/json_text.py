@@ -41,6 +41,12 @@ def read(text: str | bytes, number: Callable[[str], object] = Exact) -> Any:
     raise ValueError(_TOO_DEEP)
 
 
+def float_if_exact(text: str) -> float | Decimal:
+    """A number that a float would change is a Decimal."""
+    number, exact = float(text), Decimal(text)
+    return number if Decimal(repr(number)) == exact else exact
+
+
 def write(value: object, *, sort: bool = False) -> str:
     """The text without spaces. Raises ValueError."""
 

@@ -8,6 +8,7 @@ import re
 import traceback
 import uuid
 from collections.abc import Callable
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -46,6 +47,12 @@ def in_schema(read: Read, kind: SchemaType, text: str, rules: str, value: object
     result = masked(read(f"[t]\n{rules}", registry), Record(values.encode(schema, 1, value)))
     assert result.value is not None
     return schema.decode(result.value[5:])
+
+
+def test_numbers_and_constants_keep_their_digits(read: Read) -> None:
+    exact = Decimal("98765432109876543.21")
+    rules, value = f'value.b = "constant:{exact}"', {"a": exact, "b": 1}
+    assert in_schema(read, SchemaType.JSON, "{}", rules, value) == {"a": exact, "b": exact}
 
 
 def test_fields_keys_and_headers_get_pseudonyms_that_join(read: Read) -> None:

@@ -315,3 +315,40 @@ def test_a_value_that_could_take_exponentially_many_branches_is_refused() -> Non
         value = {"a": value}
     with pytest.raises(InvalidValue, match="too many parts"):
         schema(record(field(either))).encode(value)
+
+
+MONEY = DECIMAL | {"precision": 20}
+
+
+@pytest.mark.parametrize(
+    ("kind", "given", "read"),
+    [
+        (MONEY, Decimal("98765432109876543.21"), "98765432109876543.21"),
+        (["null", MONEY], Decimal("-1.5E+3"), "-1500.00"),
+        ("double", Decimal("0.1"), 0.1),
+        (["double", MONEY], Decimal("98765432109876543.21"), {"bytes": "98765432109876543.21"}),
+        (["double", MONEY], Decimal("0.1"), {"double": 0.1}),
+        (["double", "long"], 2**53 + 1, {"long": 2**53 + 1}),
+        (["float", "double"], 0.123456789012, {"double": 0.123456789012}),
+        (["float", "double"], Decimal("0." + "3" * 30), {"double": 1 / 3}),
+    ],
+)
+def test_a_number_keeps_all_digits_that_its_type_can_hold(
+    kind: object, given: object, read: object
+) -> None:
+    found = schema(record(field(kind)))
+    assert found.decode(found.encode({"a": given})) == {"a": read}
+
+
+@pytest.mark.parametrize(
+    ("kind", "number", "reason"),
+    [
+        (MONEY, "1.0000000000000000001", "1.0000000000000000001 is no decimal: the type keeps 2"),
+        (MONEY, "1E+999999999999", "more than 1,000 digits"),
+        ("double", "1E+999", "1E+999 is no value of double"),
+        ("long", "1.5", "1.5 is no value of long"),
+    ],
+)
+def test_a_number_that_its_type_cannot_hold_is_refused(kind: Any, number: str, reason: str) -> None:
+    with pytest.raises(InvalidValue, match=re.escape(reason)):
+        schema(kind).encode(Decimal(number))
