@@ -3,6 +3,9 @@
 Bytes are a string with one character from U+0000 to U+00FF for each byte, as in Avro's own JSON
 encoding. Logical types, NaN and the infinities are strings. The value of a union stands alone if it
 tells its branch; otherwise it is `{"name of the branch": value}`. `encode` accepts both forms.
+
+If the whole schema is `bytes`, with or without a logical type, the data has no length, as in
+Confluent's `AbstractKafkaAvroSerializer` and `AbstractKafkaAvroDeserializer`.
 """
 
 from __future__ import annotations
@@ -52,6 +55,8 @@ class _Misfit(Exception):
 
 
 def decode(root: Type, data: bytes) -> object:
+    if root.kind == "bytes":
+        data = varint.signed(len(data)) + data
     reader = _Reader(data)
     try:
         value = reader.value(root, 0)
@@ -63,7 +68,7 @@ def decode(root: Type, data: bytes) -> object:
 
 
 def encode(root: Type, value: object) -> bytes:
-    writer = _Writer()
+    writer = _Writer(has_lengths=root.kind != "bytes")
     try:
         writer.value(root, value, 0)
     except _Misfit as misfit:
@@ -212,8 +217,9 @@ class _Reader:
 
 
 class _Writer:
-    def __init__(self) -> None:
+    def __init__(self, *, has_lengths: bool) -> None:
         self.data = bytearray()
+        self._has_lengths = has_lengths
         self._is_default = False
         self._steps = 0
 
@@ -269,10 +275,10 @@ class _Writer:
                 raise _Misfit(f"{shown(raw)} is outside the range of {node.kind}")
             self._long(raw)
             return
-        if node.kind != "fixed":
-            self._long(len(raw))
-        elif len(raw) != node.size:
+        if node.kind == "fixed" and len(raw) != node.size:
             raise _Misfit(f"the value has {len(raw):,} bytes, and {node} has {node.size:,}")
+        if node.kind != "fixed" and self._has_lengths:
+            self._long(len(raw))
         self.data += raw
 
     def _record(self, node: Type, values: dict[str, Any], depth: int) -> None:

@@ -209,7 +209,7 @@ def test_a_comparison_that_goes_too_deep_says_so() -> None:
         ("double", "NaN", float("nan")),
         ("double", "-Infinity", float("-inf")),
         ("string", "é😀", "é😀"),
-        ("bytes", "\0ÿ", b"\0\xff"),
+        (array("bytes"), ["\0ÿ"], [b"\0\xff"]),
         (FIXED, "aÿ", b"a\xff"),
         ({"type": "map", "values": array(ENUM)}, {"k": ["B"], "": []}, {"k": ["B"], "": []}),
         (["null", "string", "int"], "x", "x"),
@@ -217,7 +217,7 @@ def test_a_comparison_that_goes_too_deep_says_so() -> None:
         (["null", "int", "long"], {"long": 2**40}, 2**40),
         (["string", "bytes"], {"bytes": "x"}, b"x"),
         (["int", {"type": "map", "values": "int"}], {"int": 1}, {"int": 1}),
-        (DECIMAL, "-0.05", Decimal("-0.05")),
+        (array(DECIMAL), ["-0.05"], [Decimal("-0.05")]),
         (DECIMAL | FIXED | {"size": 3}, "1.28", Decimal("1.28")),
         (logical("int", "date"), "1969-12-31", date(1969, 12, 31)),
         (logical("int", "time-millis"), "01:02:03.004", time(1, 2, 3, 4000)),
@@ -295,7 +295,7 @@ def test_a_wrong_value_is_refused_with_its_place(tree: object, value: object, re
         (array("null"), b"\xfe" + b"\xff" * 7 + b"\x7f", "too many parts"),
         (doubling("null", 60), b"\x78", "too many parts"),
         (record(field("R")), b"", "100 levels"),
-        ("bytes", b"\xfe" + b"\xff" * 7 + b"\x7f", "ends too early"),
+        (record(field("bytes")), b"\xfe" + b"\xff" * 7 + b"\x7f", "ends too early"),
         ("string", b"\x01", "negative"),
         ("string", b"\x02\xff", "not UTF-8"),
         ("long", b"\xff" * 11, "more than 10 bytes"),
@@ -352,3 +352,18 @@ def test_a_number_keeps_all_digits_that_its_type_can_hold(
 def test_a_number_that_its_type_cannot_hold_is_refused(kind: Any, number: str, reason: str) -> None:
     with pytest.raises(InvalidValue, match=re.escape(reason)):
         schema(kind).encode(Decimal(number))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "data"),
+    [
+        ("bytes", "", b""),
+        ("bytes", "x" * 200, b"x" * 200),
+        ("bytes", "\4ab", b"\4ab"),  # The first byte only looks like a length.
+        (DECIMAL, "2.58", b"\1\2"),
+        (["bytes"], "ab", b"\0\4ab"),
+    ],
+)
+def test_a_schema_that_is_only_bytes_has_no_length(kind: object, value: str, data: bytes) -> None:
+    assert schema(kind).encode(value) == data
+    assert schema(kind).decode(data) == value
