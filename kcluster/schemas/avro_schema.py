@@ -57,6 +57,44 @@ class AvroSchema(Schema):
     def normalized(self) -> str:
         return _Printer(self._referenced, is_sorted=True).text(self._root)
 
+    def identity(self) -> str:
+        """Confluent's `AvroSchema.equivalent` compares the parsed types with their docs and their
+        sets of aliases. Unlike `normalized`, it tells the default 1 from 1.0. The named types
+        follow each other here, so that no chain of references is too deep."""
+        nodes, names = [self._root], {self._root.name}
+
+        def use(node: Type) -> object:
+            if node.name and node.name not in names:
+                names.add(node.name)
+                nodes.append(node)
+            return node.name or described(node)
+
+        def described(node: Type) -> object:
+            fields = [
+                (name, use(f.type), f.doc, sorted(f.aliases), f.order, f.properties)
+                + (f.default,) * f.has_default
+                for name, f in node.fields.items()
+            ]
+            head = node.kind, node.name, node.doc, sorted(node.aliases), node.properties
+            return (
+                head,
+                node.symbols,
+                node.default_symbol,
+                node.size,
+                fields,
+                [*map(use, node.inner)],
+            )
+
+        return json.dumps([described(node) for node in nodes], sort_keys=True)  # `nodes` grows
+
+    def resolved(self) -> str:
+        """Raises InvalidSchema if the types of the references are nested too deeply."""
+        return _Printer(set(), is_sorted=False).text(self._root)
+
+    def type_names(self) -> list[str]:
+        outermost = self._root.inner if self._root.kind == "union" else [self._root]
+        return [each.name for each in outermost if each.name]
+
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, AvroSchema)
         return incompatibilities(self._root, writer._root)

@@ -43,6 +43,11 @@ class JsonSchema(Schema):
     def normalized(self) -> str:
         return json_text.write(self._document.root, sort=True)
 
+    def type_names(self) -> list[str]:
+        root = self._document.root
+        title = root.get("title") if isinstance(root, dict) else None
+        return [title] if title and isinstance(title, str) else []
+
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, JsonSchema)
         if flaw := self.flaw or writer.flaw:

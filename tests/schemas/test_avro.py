@@ -87,6 +87,64 @@ def test_the_normalized_text_sorts_attributes_after_those_of_a_logical_type() ->
     )
 
 
+def test_a_referenced_type_that_is_written_out_is_the_same_schema() -> None:
+    inner = record(field(ENUM), field(["null", "x.A"], "next"), name="x.A", doc="d")
+    referring = schema(record(field("x.A"), field("x.A", "b")), a=schema(inner))
+    whole = schema(record(field(inner), field("x.A", "b")))
+    assert referring.identity() == whole.identity()
+    assert referring.resolved() == whole.text != referring.text
+    other = schema(json.loads(referring.text), a=schema(inner | {"doc": "other"}))
+    assert other.identity() != whole.identity()
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "is_same"),
+    [
+        (record(x=1, y={"a": 1, "b": 2}), record(y={"b": 2, "a": 1}, x=1), True),
+        (record(field("int", x=1, y=2)), record(field("int", y=2, x=1)), True),
+        (DECIMAL, dict(reversed(DECIMAL.items())), True),
+        (record(aliases=["A", "B"]), record(aliases=["B", "A"]), True),
+        (record(field("int", aliases=["b", "c"])), record(field("int", aliases=["c", "b"])), True),
+        (record(), record(type="error"), True),
+        (record(), record(doc=""), False),
+        (record(), record(aliases=["A"]), False),
+        (record(), record(namespace="x"), False),
+        (record(x=1), record(x=True), False),
+        (record(field("int")), record(field("int", doc="d")), False),
+        (record(field("int")), record(field("int", aliases=["b"])), False),
+        (record(field("int")), record(field("int", order="ignore")), False),
+        (record(field("null")), record(field("null", default=None)), False),
+        (record(field("double", default=1)), record(field("double", default=1.0)), False),
+        (array(ENUM), array(ENUM | {"default": "A"}), False),
+        (ENUM, ENUM | {"symbols": ["B", "A"]}, False),
+        (FIXED, FIXED | {"size": 3}, False),
+        (["null", "int"], ["int", "null"], False),
+        ("string", {"type": "string", "avro.java.string": "String"}, False),
+    ],
+)
+def test_schemas_are_the_same_as_for_confluent(one: object, other: object, is_same: bool) -> None:
+    assert (schema(one).identity() == schema(other).identity()) == is_same
+
+
+def test_a_chain_of_references_that_is_too_deep_to_write_out_has_an_identity() -> None:
+    last = schema(record(name="T0"))
+    for n in range(99):
+        last = schema(record(field(array(f"T{n}")), name=f"T{n + 1}"), last=last)
+    assert '"T0"' in last.identity()
+    with pytest.raises(InvalidSchema, match="100 levels"):
+        last.resolved()
+
+
+def test_each_name_in_a_list_of_types_can_be_referred_to() -> None:
+    types = schema([record(field("E"), field(["null", "A"], "b"), name="A"), ENUM, FIXED, "null"])
+    assert types.type_names() == ["A", "E", "F"]
+    outer = schema(record(field("A"), field("E", "b"), field("F", "c")), A=types, E=types, F=types)
+    stored = schema(json.loads(outer.text), A=types, E=types, F=types)
+    assert (stored.text, stored.identity()) == (outer.text, outer.identity())
+    assert stored.decode(b"\0\0\2xy") == {"a": {"a": "A", "b": None}, "b": "B", "c": "xy"}
+    assert (outer.type_names(), schema(array(ENUM)).type_names()) == (["R"], [])
+
+
 def test_referenced_types_are_only_named() -> None:
     inner = schema(record(field(ENUM), name="x.A"))
     middle = schema(record(field("A"), name="x.B"), a=inner)

@@ -291,3 +291,15 @@ def test_only_encoding_imports_the_library() -> None:
         "assert 'jsonschema' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_the_order_of_keys_makes_another_schema_as_for_confluent() -> None:
+    """Its `JsonSchema` inherits `ParsedSchema.equivalent`, which compares the canonical texts."""
+    one, other = schema({"title": "T", **TEXT}), schema({**TEXT, "title": "T"})
+    assert one.identity() != other.identity()
+    assert one.normalized() == other.normalized()
+    assert one.resolved() == one.text
+
+
+def test_the_title_is_the_name_of_the_type() -> None:
+    assert [schema(each).type_names() for each in ({"title": "T"}, TEXT, True)] == [["T"], [], []]
