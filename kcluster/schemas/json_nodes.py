@@ -4,10 +4,12 @@ The comparison and the validation of values therefore know one draft, and neithe
 address. A `$ref` can only lead into the schema itself or into one of its references: nothing is
 fetched. The table of keywords checks a schema, and not the meta-schema of its draft, because the
 meta-schemas refuse schemas that other registries hold, such as one with a repeated enum value.
+Only the subschemas to which the root leads are checked, so an unused definition can have mistakes.
 """
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -25,6 +27,7 @@ SUBSCHEMAS_MAX: Final = 50_000
 ADDRESS_CHARS_MAX: Final = 2_000
 TYPES: Final = ("null", "boolean", "integer", "number", "string", "array", "object")
 
+_REFS: Final = ("$ref", "$dynamicRef", "$recursiveRef")
 _META_SCHEMA: Final = re.compile(r"https?://json-schema\.org/draft[-/](0[467]|2019|2020)\b")
 
 
@@ -73,7 +76,7 @@ _KINDS: Final[dict[str, tuple[Callable[[Any], bool], str]]] = {
         lambda value: isinstance(value, str) and len(value) <= ADDRESS_CHARS_MAX,
         "$id $ref $anchor $dynamicRef $dynamicAnchor $recursiveRef",
     ),
-    "true or false": (lambda value: isinstance(value, bool), "uniqueItems"),
+    "true or false": (lambda value: isinstance(value, bool), "uniqueItems exclusive"),
     "a list": (lambda value: isinstance(value, list), "enum"),
     "a list of strings": (_are_names, "required"),
     f"one of {', '.join(TYPES)}, or a list of these": (
@@ -83,6 +86,9 @@ _KINDS: Final[dict[str, tuple[Callable[[Any], bool], str]]] = {
     "any value": (lambda value: True, "const default connect.type"),
 }
 """What the value of a keyword must be, the test for it, and the keywords."""
+
+_FLAG: Final = "exclusive"
+"""Stands for `exclusiveMinimum` and `exclusiveMaximum` of draft 4, which are only checked."""
 
 _KIND_OF: Final = {word: kind for kind, (_, words) in _KINDS.items() for word in words.split()}
 _FIRST_DRAFT: Final = {
@@ -151,25 +157,63 @@ def step_to(*keys: object) -> str:
 
 
 class Graph:
-    """Raises InvalidSchema. With `missing`, the names of absent references go there instead."""
+    """Raises InvalidSchema. With `missing`, the names of absent references go there instead, each
+    with whether a used part of the schema needs it."""
 
-    def __init__(self, document: Document, missing: list[str] | None = None) -> None:
+    def __init__(self, document: Document, missing: dict[str, bool] | None = None) -> None:
         self.targets: dict[str, Node] = {}
         """The nodes by the value of a node's `$ref`."""
         self._missing = missing
         self._nodes: dict[int, Node] = {}
+        self._scopes: dict[int, tuple[_Scope, _Scope]] = {}
+        """The scopes around and inside each node, which differ if it has an `$id`."""
         self._roots: dict[Document, tuple[Node, _Scope]] = {}
         self._named: dict[tuple[Document, str], tuple[Node, _Scope]] = {}
         self._outside: dict[Document, dict[str, tuple[str, Document]]] = {}
         self._links: list[tuple[Node, str, _Scope]] = []
         self._count = 0
         self.root, _ = self._open(document, "")
-        for node, address, scope in self._links:  # The list grows while references are opened.
-            node.target = self._resolve(node, address, scope)
-            node["$ref"] = f"urn:node:{id(node.target)}"
-            self.targets[node["$ref"]] = node.target
-        for node, _, _ in self._links:
+        if missing is not None:
+            for link in self._links:  # The list grows while a `$ref` leads to new nodes.
+                with contextlib.suppress(InvalidSchema):
+                    self._resolve(*link)
+            missing.update(dict.fromkeys(missing, False))
+        used, seen = [self.root], {id(self.root)}
+        for node in used:
+            for inner in self._use(node):
+                if id(inner) not in seen:
+                    seen.add(id(inner))
+                    used.append(inner)
+        for node in used:
             self._skip_aliases(node)
+
+    def _use(self, node: Node) -> Iterator[Node]:
+        """Checks a node and resolves its `$ref`. Yields the nodes that it uses."""
+        _check(node, "", node.source, _SCHEMA)
+        if isinstance(node.source, bool):
+            return
+        outer, scope = self._scopes[id(node)]
+        is_only_ref = scope.draft < 2019 and "$ref" in node.source
+        for word, value, at in _modern(node, scope.draft):
+            if word in ("$defs", "definitions") or (is_only_ref and word not in ("$ref", "$id")):
+                continue
+            _check(node, at, value, kind := _KIND_OF[word])
+            patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
+            if wrong := [pattern for pattern in patterns if not is_balanced(pattern)]:
+                raise InvalidSchema(
+                    f"{node.place}{at}: {write(wrong[0]):.60} has unpaired brackets"
+                )
+            if word == "$id":
+                _join(outer.base, value)
+            elif word in _REFS:
+                node.target = self._resolve(node, value, scope)
+                node["$ref"] = f"urn:node:{id(node.target)}"
+                self.targets[node["$ref"]] = node.target
+                yield node.target
+            elif kind == _SCHEMA:
+                yield node[word]
+            elif kind in (_LIST, _MAP):
+                yield from node[word].values() if kind == _MAP else node[word]
 
     def _open(self, document: Document, name: str) -> tuple[Node, _Scope]:
         if document not in self._roots:
@@ -179,25 +223,30 @@ class Graph:
         return self._roots[document]
 
     def _load(self, source: Any, parent: Node | None, step: str, scope: _Scope) -> Node:
+        """Leaves out the keywords that are wrong; `_use` reports them."""
         if isinstance(source, dict) and id(source) in self._nodes:
             return self._nodes[id(source)]
         self._count += 1
         if self._count > SUBSCHEMAS_MAX:
             raise InvalidSchema(f"the schema has more than {SUBSCHEMAS_MAX:,} subschemas")
         node = Node(source, parent, step)
-        _check(node, "", source, _SCHEMA)
-        if isinstance(source, bool):
+        if not isinstance(source, dict):
             node.update({} if source else {"not": {}})
             return node
         self._nodes[id(source)] = node
-        keywords = list(_modern(node, scope.draft))
-        for word, value, at in keywords:
-            _check(node, at, value, _KIND_OF[word])
-            if word == "$id":
-                base, _, anchor = _join(scope.base, value).partition("#")
+        keywords = [
+            (word, value, at)
+            for word, value, at in _modern(node, scope.draft)
+            if word != _FLAG and _KINDS[_KIND_OF[word]][0](value)
+        ]
+        outer = scope
+        for address in (value for word, value, _ in keywords if word == "$id"):
+            with contextlib.suppress(InvalidSchema):
+                base, _, anchor = _join(scope.base, address).partition("#")
                 scope = _Scope(scope.document, scope.draft, base)
                 name = f"{base}#{anchor}" if anchor else base
                 self._named.setdefault((scope.document, name), (node, scope))
+        self._scopes[id(node)] = outer, scope
         for word, value, at in keywords:
             kind = _KIND_OF[word]
             if kind == _SCHEMA:
@@ -206,14 +255,9 @@ class Graph:
                 value = [self._load(v, node, f"{at}/{i}", scope) for i, v in enumerate(value)]
             elif kind == _MAP:
                 value = {k: self._load(v, node, at + step_to(k), scope) for k, v in value.items()}
-            patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
-            if wrong := [pattern for pattern in patterns if not is_balanced(pattern)]:
-                raise InvalidSchema(
-                    f"{node.place}{at}: {write(wrong[0]):.60} has unpaired brackets"
-                )
             if word in ("$anchor", "$dynamicAnchor"):
                 self._named[scope.document, f"{scope.base}#{value}"] = node, scope
-            elif word in ("$ref", "$dynamicRef", "$recursiveRef"):
+            elif word in _REFS:
                 self._links.append((node, value, scope))
             elif word not in ("$id", "$defs", "definitions", "title", "description", "format"):
                 node[word] = value
@@ -238,7 +282,7 @@ class Graph:
             elif _META_SCHEMA.match(base):
                 return Node(True, None, address)
             elif self._missing is not None:
-                self._missing.append(name)
+                self._missing[name] = True
                 return Node(True, None, address)
             else:
                 raise InvalidSchema(
@@ -299,7 +343,7 @@ def _modern(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
     for word, value in source.items():
         at = f"/{word}"
         if draft == 4 and word in ("exclusiveMinimum", "exclusiveMaximum"):
-            _check(node, at, value, "true or false")
+            yield _FLAG, value, at
         elif draft == 4 and word in ("minimum", "maximum"):
             exclusive = f"exclusive{word.title()}"
             yield exclusive if source.get(exclusive) else word, value, at
@@ -311,7 +355,7 @@ def _modern(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
             lists = {name: one for name, one in value.items() if isinstance(one, list)}
             yield "dependentRequired", lists, at
             yield "dependentSchemas", {k: v for k, v in value.items() if k not in lists}, at
-        elif word in _KIND_OF and draft >= _FIRST_DRAFT.get(word, 4):
+        elif word in _KIND_OF and word != _FLAG and draft >= _FIRST_DRAFT.get(word, 4):
             yield word, value, at
 
 

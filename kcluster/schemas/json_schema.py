@@ -36,9 +36,13 @@ class JsonSchema(Schema):
 
     @classmethod
     def names_in(cls, text: str) -> list[str]:
-        missing: list[str] = []
-        Graph(Document(_read(text), {}), missing)
-        return list(dict.fromkeys(missing))
+        return list(_missing(text))
+
+    @classmethod
+    def optional_names_in(cls, text: str) -> list[str]:
+        """The names of `names_in` that only unused parts have. This schema is valid without them,
+        but another schema that refers to such a part needs them."""
+        return [name for name, is_needed in _missing(text).items() if not is_needed]
 
     def normalized(self) -> str:
         return json_text.write(self._document.root, sort=True)
@@ -100,6 +104,12 @@ def _alternatives(start: Node) -> list[Node]:
                 known.add(id(each))
                 nodes.append(each)
     return nodes
+
+
+def _missing(text: str) -> dict[str, bool]:
+    missing: dict[str, bool] = {}
+    Graph(Document(_read(text), {}), missing)
+    return missing
 
 
 def _read(text: str) -> object:

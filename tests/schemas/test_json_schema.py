@@ -303,3 +303,39 @@ def test_the_order_of_keys_makes_another_schema_as_for_confluent() -> None:
 
 def test_the_title_is_the_name_of_the_type() -> None:
     assert [schema(each).type_names() for each in ({"title": "T"}, TEXT, True)] == [["T"], [], []]
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        to("gone"),
+        to("bad"),
+        {"$ref": "gone.json"},
+        {"required": True},
+        {"pattern": "("},
+        {"$id": 5},
+        record(a={"type": "text"}),
+        "a comment",
+    ],
+    ids=str,
+)
+def test_a_mistake_counts_only_in_a_part_that_is_used(mistake: object) -> None:
+    parts = {"definitions": {"bad": mistake, "good": {"$id": "#good", **TEXT}}}
+    found = schema(record(parts, a={"$ref": "#good"}, b={**to("good"), "not": mistake}))
+    assert found.encode({"a": "x"}) == b'{"a":"x"}'
+    with pytest.raises(InvalidValue, match="at /a"):
+        found.encode({"a": 1})
+    assert not found.cannot_read(schema(record(a=TEXT, b=TEXT)))
+    assert found.cannot_read(schema(record(a=WHOLE, b=TEXT)))
+    schema({"$ref": "p.json#/definitions/good"}, {"p.json": found})
+    with pytest.raises(InvalidSchema):
+        schema(record(parts, a={"items": to("bad")}))
+    with pytest.raises(InvalidSchema):
+        schema({"$ref": "p.json#/definitions/bad"}, {"p.json": found})
+
+
+def test_a_reference_that_only_unused_parts_have_is_optional() -> None:
+    parts = {"a": {"$ref": "a.json"}, "b": {"$ref": "b.json"}, "c": {"$ref": "b.json"}, "d": to(0)}
+    text = json.dumps({"definitions": parts, **record(x=to("b"))})
+    assert JsonSchema.names_in(text) == ["a.json", "b.json"]
+    assert JsonSchema.optional_names_in(text) == ["a.json"]
