@@ -3,6 +3,9 @@
 Bytes are a string with one character from U+0000 to U+00FF for each byte, as in Avro's own JSON
 encoding. Logical types, NaN and the infinities are strings. The value of a union stands alone if it
 tells its branch; otherwise it is `{"name of the branch": value}`. `encode` accepts both forms.
+
+If the whole schema is `bytes`, with or without a logical type, the data has no length, as in
+Confluent's `AbstractKafkaAvroSerializer` and `AbstractKafkaAvroDeserializer`.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from decimal import Decimal
 from itertools import chain
 from typing import Any, Final
 
-from kcluster.schemas.avro_logical_types import from_text, logical_type, to_text
+from kcluster.schemas.avro_logical_types import DIGITS_MAX, from_text, logical_type, to_text
 from kcluster.schemas.avro_types import INTEGERS, Type, listed, shown
 from kcluster.schemas.schema import DEPTH_MAX, InvalidValue
 from kcluster.wire import varint
@@ -27,13 +30,14 @@ conversion can take STEPS_FREE steps, and this many more for each byte of the en
 
 _STRING: Final = Type("string")
 _REALS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
+_NUMBERS: Final = (int, float, Decimal)
 _NOT_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 _FORMS: Final[dict[str, tuple[type, ...]]] = {
     "null": (type(None),),
     "boolean": (bool,),
     "array": (list,),
     **dict.fromkeys(("int", "long"), (int,)),
-    **dict.fromkeys(("float", "double"), (int, float, str)),
+    **dict.fromkeys(("float", "double"), (int, float, Decimal, str)),
     **dict.fromkeys(("string", "bytes", "fixed", "enum"), (str,)),
     **dict.fromkeys(("record", "map"), (dict,)),
 }
@@ -51,6 +55,8 @@ class _Misfit(Exception):
 
 
 def decode(root: Type, data: bytes) -> object:
+    if root.kind == "bytes":
+        data = varint.signed(len(data)) + data
     reader = _Reader(data)
     try:
         value = reader.value(root, 0)
@@ -62,7 +68,7 @@ def decode(root: Type, data: bytes) -> object:
 
 
 def encode(root: Type, value: object) -> bytes:
-    writer = _Writer()
+    writer = _Writer(has_lengths=root.kind != "bytes")
     try:
         writer.value(root, value, 0)
     except _Misfit as misfit:
@@ -211,8 +217,9 @@ class _Reader:
 
 
 class _Writer:
-    def __init__(self) -> None:
+    def __init__(self, *, has_lengths: bool) -> None:
         self.data = bytearray()
+        self._has_lengths = has_lengths
         self._is_default = False
         self._steps = 0
 
@@ -227,9 +234,8 @@ class _Writer:
             and not self._is_default
             and _is_logical(logical, type(value))
         ):
-            text = value if isinstance(value, str) else f"{Decimal(repr(value)):f}"
             try:
-                raw = from_text(logical, node, text)
+                raw = from_text(logical, node, value if isinstance(value, str) else _digits(value))
             except ValueError as error:
                 reason = str(error).partition(":")[0]
                 raise _Misfit(f"{shown(value)} is no {logical}: {reason}") from None
@@ -255,6 +261,8 @@ class _Writer:
         elif node.kind in _REALS:
             if isinstance(value, str) and value not in _NOT_FINITE.values():
                 raise ValueError
+            if isinstance(value, Decimal) and math.isinf(value):
+                raise OverflowError
             self.data += _REALS[node.kind].pack(float(value))
         elif isinstance(value, str):
             self._raw(node, value.encode("utf-8" if node.kind == "string" else "latin-1"))
@@ -267,10 +275,10 @@ class _Writer:
                 raise _Misfit(f"{shown(raw)} is outside the range of {node.kind}")
             self._long(raw)
             return
-        if node.kind != "fixed":
-            self._long(len(raw))
-        elif len(raw) != node.size:
+        if node.kind == "fixed" and len(raw) != node.size:
             raise _Misfit(f"the value has {len(raw):,} bytes, and {node} has {node.size:,}")
+        if node.kind != "fixed" and self._has_lengths:
+            self._long(len(raw))
         self.data += raw
 
     def _record(self, node: Type, values: dict[str, Any], depth: int) -> None:
@@ -312,9 +320,14 @@ class _Writer:
         self._long(0)
 
     def _union(self, node: Type, value: Any, depth: int) -> None:
-        """Takes the first branch that fits. The error is that of the first likely branch."""
+        """Takes the first branch that fits, but one that rounds a number only if no other fits.
+        The error is that of the first likely branch."""
         form: type = type(value)
-        alone = ((index, value) for index in _likely_branches(node, form))
+        likely = _likely_branches(node, form)
+        if len(likely) > 1 and form in _NUMBERS and not self._is_default:
+            self._steps += len(likely) // 16
+            likely = sorted(likely, key=lambda index: _rounding(node.inner[index], value))
+        alone = ((index, value) for index in likely)
         named = []
         if isinstance(value, dict) and len(value) == 1:
             positions = _positions(node)
@@ -335,7 +348,25 @@ class _Writer:
 
 
 def _is_logical(name: str, form: type) -> bool:
-    return form is str or (name == "decimal" and form in (int, float))
+    return form is str or (name == "decimal" and form in _NUMBERS)
+
+
+def _digits(number: float | Decimal) -> str:
+    """The number without an exponent. Raises ValueError."""
+    exact = Decimal(str(number))
+    if abs(exact.adjusted()) > DIGITS_MAX:
+        raise ValueError(f"it has more than {DIGITS_MAX:,} digits")
+    return f"{exact:f}"
+
+
+def _rounding(node: Type, number: float | Decimal) -> int:
+    """0 if the number would be read back as it is, else 1 for a double and 2 for a float."""
+    if node.kind not in _REALS:
+        return 0
+    with contextlib.suppress(InvalidValue):
+        if Decimal(str(decode(node, encode(node, number)))) == Decimal(str(number)):
+            return 0
+    return 1 if node.kind == "double" else 2
 
 
 @functools.lru_cache(maxsize=1024)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator, Mapping
-from decimal import Decimal
 
 from kcluster.schemas import json_text
 from kcluster.schemas.json_comparison import incompatibilities
@@ -37,12 +36,21 @@ class JsonSchema(Schema):
 
     @classmethod
     def names_in(cls, text: str) -> list[str]:
-        missing: list[str] = []
-        Graph(Document(_read(text), {}), missing)
-        return list(dict.fromkeys(missing))
+        return list(_missing(text))
+
+    @classmethod
+    def optional_names_in(cls, text: str) -> list[str]:
+        """The names of `names_in` that only unused parts have. This schema is valid without them,
+        but another schema that refers to such a part needs them."""
+        return [name for name, is_needed in _missing(text).items() if not is_needed]
 
     def normalized(self) -> str:
         return json_text.write(self._document.root, sort=True)
+
+    def type_names(self) -> list[str]:
+        root = self._document.root
+        title = root.get("title") if isinstance(root, dict) else None
+        return [title] if title and isinstance(title, str) else []
 
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, JsonSchema)
@@ -54,7 +62,7 @@ class JsonSchema(Schema):
         """A number that a float would change is a Decimal. The value is not validated, just as
         Confluent's deserializer for Java does not validate it by default."""
         try:
-            return json_text.read(data, _float_if_exact)
+            return json_text.read(data, json_text.float_if_exact)
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
 
@@ -98,13 +106,14 @@ def _alternatives(start: Node) -> list[Node]:
     return nodes
 
 
+def _missing(text: str) -> dict[str, bool]:
+    missing: dict[str, bool] = {}
+    Graph(Document(_read(text), {}), missing)
+    return missing
+
+
 def _read(text: str) -> object:
     try:
         return json_text.read(text.removeprefix("\ufeff"))
     except ValueError as error:
         raise InvalidSchema(f"the schema cannot be read as JSON: {error}") from None
-
-
-def _float_if_exact(text: str) -> float | Decimal:
-    number, exact = float(text), Decimal(text)
-    return number if Decimal(repr(number)) == exact else exact

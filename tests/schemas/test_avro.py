@@ -87,6 +87,64 @@ def test_the_normalized_text_sorts_attributes_after_those_of_a_logical_type() ->
     )
 
 
+def test_a_referenced_type_that_is_written_out_is_the_same_schema() -> None:
+    inner = record(field(ENUM), field(["null", "x.A"], "next"), name="x.A", doc="d")
+    referring = schema(record(field("x.A"), field("x.A", "b")), a=schema(inner))
+    whole = schema(record(field(inner), field("x.A", "b")))
+    assert referring.identity() == whole.identity()
+    assert referring.resolved() == whole.text != referring.text
+    other = schema(json.loads(referring.text), a=schema(inner | {"doc": "other"}))
+    assert other.identity() != whole.identity()
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "is_same"),
+    [
+        (record(x=1, y={"a": 1, "b": 2}), record(y={"b": 2, "a": 1}, x=1), True),
+        (record(field("int", x=1, y=2)), record(field("int", y=2, x=1)), True),
+        (DECIMAL, dict(reversed(DECIMAL.items())), True),
+        (record(aliases=["A", "B"]), record(aliases=["B", "A"]), True),
+        (record(field("int", aliases=["b", "c"])), record(field("int", aliases=["c", "b"])), True),
+        (record(), record(type="error"), True),
+        (record(), record(doc=""), False),
+        (record(), record(aliases=["A"]), False),
+        (record(), record(namespace="x"), False),
+        (record(x=1), record(x=True), False),
+        (record(field("int")), record(field("int", doc="d")), False),
+        (record(field("int")), record(field("int", aliases=["b"])), False),
+        (record(field("int")), record(field("int", order="ignore")), False),
+        (record(field("null")), record(field("null", default=None)), False),
+        (record(field("double", default=1)), record(field("double", default=1.0)), False),
+        (array(ENUM), array(ENUM | {"default": "A"}), False),
+        (ENUM, ENUM | {"symbols": ["B", "A"]}, False),
+        (FIXED, FIXED | {"size": 3}, False),
+        (["null", "int"], ["int", "null"], False),
+        ("string", {"type": "string", "avro.java.string": "String"}, False),
+    ],
+)
+def test_schemas_are_the_same_as_for_confluent(one: object, other: object, is_same: bool) -> None:
+    assert (schema(one).identity() == schema(other).identity()) == is_same
+
+
+def test_a_chain_of_references_that_is_too_deep_to_write_out_has_an_identity() -> None:
+    last = schema(record(name="T0"))
+    for n in range(99):
+        last = schema(record(field(array(f"T{n}")), name=f"T{n + 1}"), last=last)
+    assert '"T0"' in last.identity()
+    with pytest.raises(InvalidSchema, match="100 levels"):
+        last.resolved()
+
+
+def test_each_name_in_a_list_of_types_can_be_referred_to() -> None:
+    types = schema([record(field("E"), field(["null", "A"], "b"), name="A"), ENUM, FIXED, "null"])
+    assert types.type_names() == ["A", "E", "F"]
+    outer = schema(record(field("A"), field("E", "b"), field("F", "c")), A=types, E=types, F=types)
+    stored = schema(json.loads(outer.text), A=types, E=types, F=types)
+    assert (stored.text, stored.identity()) == (outer.text, outer.identity())
+    assert stored.decode(b"\0\0\2xy") == {"a": {"a": "A", "b": None}, "b": "B", "c": "xy"}
+    assert (outer.type_names(), schema(array(ENUM)).type_names()) == (["R"], [])
+
+
 def test_referenced_types_are_only_named() -> None:
     inner = schema(record(field(ENUM), name="x.A"))
     middle = schema(record(field("A"), name="x.B"), a=inner)
@@ -209,7 +267,7 @@ def test_a_comparison_that_goes_too_deep_says_so() -> None:
         ("double", "NaN", float("nan")),
         ("double", "-Infinity", float("-inf")),
         ("string", "é😀", "é😀"),
-        ("bytes", "\0ÿ", b"\0\xff"),
+        (array("bytes"), ["\0ÿ"], [b"\0\xff"]),
         (FIXED, "aÿ", b"a\xff"),
         ({"type": "map", "values": array(ENUM)}, {"k": ["B"], "": []}, {"k": ["B"], "": []}),
         (["null", "string", "int"], "x", "x"),
@@ -217,7 +275,7 @@ def test_a_comparison_that_goes_too_deep_says_so() -> None:
         (["null", "int", "long"], {"long": 2**40}, 2**40),
         (["string", "bytes"], {"bytes": "x"}, b"x"),
         (["int", {"type": "map", "values": "int"}], {"int": 1}, {"int": 1}),
-        (DECIMAL, "-0.05", Decimal("-0.05")),
+        (array(DECIMAL), ["-0.05"], [Decimal("-0.05")]),
         (DECIMAL | FIXED | {"size": 3}, "1.28", Decimal("1.28")),
         (logical("int", "date"), "1969-12-31", date(1969, 12, 31)),
         (logical("int", "time-millis"), "01:02:03.004", time(1, 2, 3, 4000)),
@@ -295,7 +353,7 @@ def test_a_wrong_value_is_refused_with_its_place(tree: object, value: object, re
         (array("null"), b"\xfe" + b"\xff" * 7 + b"\x7f", "too many parts"),
         (doubling("null", 60), b"\x78", "too many parts"),
         (record(field("R")), b"", "100 levels"),
-        ("bytes", b"\xfe" + b"\xff" * 7 + b"\x7f", "ends too early"),
+        (record(field("bytes")), b"\xfe" + b"\xff" * 7 + b"\x7f", "ends too early"),
         ("string", b"\x01", "negative"),
         ("string", b"\x02\xff", "not UTF-8"),
         ("long", b"\xff" * 11, "more than 10 bytes"),
@@ -315,3 +373,55 @@ def test_a_value_that_could_take_exponentially_many_branches_is_refused() -> Non
         value = {"a": value}
     with pytest.raises(InvalidValue, match="too many parts"):
         schema(record(field(either))).encode(value)
+
+
+MONEY = DECIMAL | {"precision": 20}
+
+
+@pytest.mark.parametrize(
+    ("kind", "given", "read"),
+    [
+        (MONEY, Decimal("98765432109876543.21"), "98765432109876543.21"),
+        (["null", MONEY], Decimal("-1.5E+3"), "-1500.00"),
+        ("double", Decimal("0.1"), 0.1),
+        (["double", MONEY], Decimal("98765432109876543.21"), {"bytes": "98765432109876543.21"}),
+        (["double", MONEY], Decimal("0.1"), {"double": 0.1}),
+        (["double", "long"], 2**53 + 1, {"long": 2**53 + 1}),
+        (["float", "double"], 0.123456789012, {"double": 0.123456789012}),
+        (["float", "double"], Decimal("0." + "3" * 30), {"double": 1 / 3}),
+    ],
+)
+def test_a_number_keeps_all_digits_that_its_type_can_hold(
+    kind: object, given: object, read: object
+) -> None:
+    found = schema(record(field(kind)))
+    assert found.decode(found.encode({"a": given})) == {"a": read}
+
+
+@pytest.mark.parametrize(
+    ("kind", "number", "reason"),
+    [
+        (MONEY, "1.0000000000000000001", "1.0000000000000000001 is no decimal: the type keeps 2"),
+        (MONEY, "1E+999999999999", "more than 1,000 digits"),
+        ("double", "1E+999", "1E+999 is no value of double"),
+        ("long", "1.5", "1.5 is no value of long"),
+    ],
+)
+def test_a_number_that_its_type_cannot_hold_is_refused(kind: Any, number: str, reason: str) -> None:
+    with pytest.raises(InvalidValue, match=re.escape(reason)):
+        schema(kind).encode(Decimal(number))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "data"),
+    [
+        ("bytes", "", b""),
+        ("bytes", "x" * 200, b"x" * 200),
+        ("bytes", "\4ab", b"\4ab"),  # The first byte only looks like a length.
+        (DECIMAL, "2.58", b"\1\2"),
+        (["bytes"], "ab", b"\0\4ab"),
+    ],
+)
+def test_a_schema_that_is_only_bytes_has_no_length(kind: object, value: str, data: bytes) -> None:
+    assert schema(kind).encode(value) == data
+    assert schema(kind).decode(data) == value
