@@ -342,7 +342,7 @@ class _Up:
         from kcluster.processes.schemas import register
 
         try:
-            count = register(self._name, self._schemas)
+            count = register(self._name, self._schemas, output.note)
             output.note(f"registered {counted(count, 'schema')} from {self._schemas}")
         except UsageError as problem:
             # The cluster is up, so this error does not end the command.

@@ -153,7 +153,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
 
     def _register_schemas(self) -> None:
         if self.schemas is not None:
-            register(self.name, self.schemas)
+            register(self.name, self.schemas, logging.getLogger("kcluster.cluster").warning)
 
     # --- the end --------------------------------------------------------------------------
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 from kcluster.errors import UsageError
@@ -20,12 +21,13 @@ def checked_directory(given: str | Path) -> Path:
     return path
 
 
-def register(cluster: str, directory: Path) -> int:
-    """Returns the number of schemas. Raises UsageError when one is refused."""
+def register(cluster: str, directory: Path, note: Callable[[str], None]) -> int:
+    """Returns the number of files with schemas. `note` gets a sentence about each file that is
+    left out. Raises UsageError when a schema is refused."""
     from kcluster.registry.client import local_registry  # noqa: PLC0415 - rarely needed
     from kcluster.registry.schema_files import register_directory  # noqa: PLC0415
 
     client = local_registry(cluster)
     assert client is not None
     with client:
-        return len(register_directory(client, directory))
+        return len({each.path for each in register_directory(client, directory, note)})

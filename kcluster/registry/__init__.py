@@ -15,6 +15,7 @@ Server
 Client
 client        requests to any registry
 retries       when a request is repeated
+data_files    tells example data from JSON Schemas
 schema_files  registers and checks files, together with those to which they refer
 values        decodes and encodes the keys and values of records
 """

@@ -2,6 +2,10 @@
 
 The ending of a file is the type of its schema, and the rest of its name is the subject. A reference
 is looked for among the files first, and then among the subjects of the registry.
+
+A Protobuf file also gets its import path as a subject, because Confluent's serializers look an
+import up under that name (`DefaultReferenceSubjectNameStrategy`), and then the importing schema
+with a reference to it. For Avro and JSON Schema, they derive no subject from a reference.
 """
 
 from __future__ import annotations
@@ -9,9 +13,10 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import shlex
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple, NoReturn
@@ -23,6 +28,8 @@ from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.files.encodings import decoded
 from kcluster.model import printable
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, subject_path
+from kcluster.registry.data_files import is_data
+from kcluster.schemas.avro_types import Parser
 from kcluster.schemas.schema import (
     DEPTH_MAX,
     TEXT_BYTES_MAX,
@@ -37,6 +44,8 @@ from kcluster.schemas.schema import (
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 
 FILES_MAX: Final = 10_000
+
+_WHY_DATA: Final = 'the file looks like data; if it is a JSON Schema, name its draft in "$schema"'
 
 
 class Registered(NamedTuple):
@@ -68,6 +77,8 @@ class _File:
     stored: Entry | None = None
     """The same schema in the registry, once it is known."""
     schema: Schema | None = None
+    imported: dict[str, _File] = field(default_factory=dict)
+    """The same file under each subject that is one of its import paths."""
 
 
 class _Verdict(msgspec.Struct):
@@ -75,12 +86,17 @@ class _Verdict(msgspec.Struct):
     messages: list[str] | None = None
 
 
-def register_directory(client: RegistryClient, path: Path | str) -> list[Registered]:
+def register_directory(
+    client: RegistryClient, path: Path | str, note: Callable[[str], None] = lambda _: None
+) -> list[Registered]:
     """Register the schemas in a directory and below it. A file that is registered already gets no
-    new version. Raises UsageError, which names the file."""
+    new version. `note` gets each of `SchemaFiles.notes`. Raises UsageError, which names a file."""
     if not Path(path).is_dir():
         raise UsageError(f"there is no directory {path}", "", "", EXIT_USAGE)
-    return list(SchemaFiles(client, [Path(path)]).register())
+    files = SchemaFiles(client, [Path(path)])
+    for each in files.notes:
+        note(each)
+    return list(files.register())
 
 
 class SchemaFiles:
@@ -98,50 +114,100 @@ class SchemaFiles:
         self._client = client
         self._files: dict[Path, _File] = {}
         """The files by their absolute paths. Each comes after the files to which it refers."""
-        places: dict[Path, _Place] = {}
+        places = {path: _Place(path, kind, is_recursive=True) for path in paths if path.is_dir()}
+        beside = {path.parent: _Place(path.parent, kind) for path in paths if path not in places}
+        self._places = [*places.values(), *beside.values()]
+        data: list[Path] = []
         for path in paths:
-            if path.is_dir():
-                place = _Place(path, kind, is_recursive=True)
+            if place := places.get(path):
                 if not place.files:
                     why = f"the names of such files end with {', '.join(ENDINGS)}"
                     raise UsageError(f"{path} has no files with schemas", why, "", EXIT_USAGE)
                 for each in place.files:
-                    self._load(each, place, ())
+                    if kind in (None, SchemaType.JSON) and _has_data(each, _is_of_topic(each.stem)):
+                        data.append(each)
+                    else:
+                        self._load(each, place, ())
+            elif kind is None and _has_data(path, expects_schema=True):
+                raise UsageError(f"{path} is not a schema", _WHY_DATA, "", EXIT_USAGE)
             else:
-                place = places.setdefault(path.parent, _Place(path.parent, kind))
+                place = beside[path.parent]
                 self._load(path, place, ()).subject = subject or place.subject_of(path)
+        if data and not self._files:
+            what = f"{data[0]} is not a schema, and no other file is one"
+            raise UsageError(what, _WHY_DATA, "", EXIT_USAGE)
+        self.left_out = [each for each in data if _absolute(each) not in self._files]
+        """The files in the directories that have data, and to which no schema refers."""
+        self.notes = [printable(f"{each} is left out: it is no schema") for each in self.left_out]
+        """What the user should be told although it is no error."""
         owners: dict[str, _File] = {}
         for file in self._files.values():
             if (other := owners.setdefault(file.subject, file)) is not file:
                 what = f"{other.path} and {file.path} have the same subject, {file.subject}"
                 raise UsageError(what, "rename one of the files", "", EXIT_USAGE)
+        self._add_import_paths()
+
+    def _add_import_paths(self) -> None:
+        """A file that nothing here imports gets its path in the directory, for other schemas."""
+        protos = [each for each in self._files.values() if each.type is SchemaType.PROTOBUF]
+        meant: dict[str, set[_File]] = {}
+        for name, target in (pair for file in protos for pair in file.references.items()):
+            if isinstance(target, _File):
+                meant.setdefault(name, set()).add(target)
+        unused = set(protos).difference(*meant.values())
+        for place in (each for each in self._places if each.is_recursive):
+            for path in place.files:
+                file = self._files.get(_absolute(path))
+                if file in unused and not _is_of_topic(file.subject):
+                    meant.setdefault(os.path.relpath(path, place.root), {file})
+        for name, (file, *others) in meant.items():
+            if others:
+                why = "serializers will not find it, because it means several files"
+                self.notes.append(printable(f"the import {name} gets no subject: {why}"))
+            else:
+                file.imported[name] = replace(file, subject=name, imported={})
 
     def register(self) -> Iterator[Registered]:
-        for file in self._files.values():
-            with _about(file.path):
-                entry = _entry(file)
-                assert entry is not None
-                known = self._client.look_up(file.subject, entry)
-                file.stored = stored = known or self._client.register(file.subject, entry)
-            yield Registered(
-                file.path, file.subject, stored.version or 0, stored.id or 0, known is None
-            )
+        """A file has one result for each of its subjects."""
+        for first in self._files.values():
+            for file in (first, *first.imported.values()):
+                with _about(file.path):
+                    entry = _entry(file)
+                    assert entry is not None
+                    known = self._look_up(file)
+                    file.stored = stored = known or self._client.register(file.subject, entry)
+                yield Registered(
+                    file.path, file.subject, stored.version or 0, stored.id or 0, known is None
+                )
 
     def check(self) -> Iterator[Checked]:
-        """Find out whether `register` would succeed, without changing the registry."""
+        """Find out whether `register` would succeed, without changing the registry. The subject of
+        an import path only has a result if the file does not fit it."""
         for file in self._files.values():
             with _about(file.path):
-                checked = self._check(file)
+                checked, *more = map(self._check, (file, *file.imported.values()))
             yield checked
+            yield from (each for each in more if each.incompatibilities)
+
+    def _look_up(self, file: _File) -> Entry | None:
+        """Earlier releases referred to the subjects without an ending. Such a version is enough
+        unless serializers use its subject: that of a topic, or the name of a message type."""
+        name = re.escape(re.split("[.-]", file.subject)[-1])
+        is_used = _is_of_topic(file.subject) or re.search(rf"\bmessage\s+{name}\b", file.text)
+        entries = [_entry(file)]
+        if file.imported and not is_used:
+            entries.append(_entry(file, by_import_path=False))
+        found = (self._client.look_up(file.subject, x) for x in dict.fromkeys(entries) if x)
+        return next(filter(None, found), None)
 
     def _check(self, file: _File) -> Checked:
         client, path, entry = self._client, subject_path(file.subject), _entry(file)
         versions = client.find(list[int], "GET", f"{path}/versions")
         verdict = None
+        file.stored = self._look_up(file) if versions else None
+        if file.stored is not None:
+            return Checked(file.path, file.subject, file.stored.version, False, [])
         if versions and entry is not None:
-            file.stored = client.look_up(file.subject, entry)
-            if file.stored is not None:
-                return Checked(file.path, file.subject, file.stored.version, False, [])
             route = f"/compatibility{path}/versions?verbose=true"
             verdict = client.find(_Verdict, "POST", route, entry)
         if verdict is None:
@@ -177,7 +243,7 @@ class SchemaFiles:
 
     def _load(self, path: Path, place: _Place, chain: tuple[Path, ...]) -> _File:
         """Read a file and those to which it refers. `chain` has the files that have led to it."""
-        real = Path(os.path.abspath(path))  # noqa: PTH100 - a link to a file has its own subject
+        real = _absolute(path)
         if real in self._files:
             return self._files[real]
         if real in chain:
@@ -195,12 +261,35 @@ class SchemaFiles:
         with _about(path):
             needed = class_of(kind).names_in(text)
         for name in needed:
-            other = place.find(name, file)
-            file.references[name] = (
-                self._load(other, place, (*chain, real)) if other else self._stored(name, file)
-            )
+            other = self._find(name, file, place)
+            target = self._load(*other, (*chain, real)) if other else self._stored(name, file)
+            # One reference to a list of Avro types defines all of them.
+            if kind is not SchemaType.AVRO or target not in file.references.values():
+                file.references[name] = target
         self._files[real] = file
         return file
+
+    def _find(self, name: str, file: _File, own: _Place) -> tuple[Path, _Place] | None:
+        """The file that a reference of `file` means, and the directory that gives its subject."""
+        for place in (own, *self._places):
+            if path := place.find(name, file):
+                return path, place
+        if file.type is SchemaType.AVRO:
+            return None
+        # A repository can have several roots, such as src/main/proto in each of its modules.
+        wanted = PurePosixPath(unquote(name).lstrip("/"))
+        ends = {
+            _absolute(path): (path, place)
+            for place in self._places
+            for path in place.files
+            if path.name == wanted.name
+            and _absolute(path).parts[-len(wanted.parts) :] == wanted.parts
+            and path != file.path
+        }
+        if len(ends) == 1:
+            return ends.popitem()[1]
+        beside = file.path.parent / wanted.name
+        return (beside, own) if beside != file.path and _is_schema_file(beside) else None
 
     def _stored(self, name: str, file: _File) -> Entry:
         """The latest version of the subject that a reference means."""
@@ -214,12 +303,12 @@ class SchemaFiles:
                 return found
         for found in self._latest:
             is_other = found.type is file.type and found.subject != file.subject
-            if is_other and _own_name(found.schema) == name:
+            if is_other and name in _own_names(found.type, found.schema):
                 return found
-        raise UsageError(
-            printable(f"{file.path} refers to {name}, which is not found"),
-            "neither a file beside it nor a subject of the registry has this name or defines it",
-        )
+        why = "no file beside it, no given file and no subject has this name or defines it"
+        if file.type is SchemaType.JSON and PurePosixPath(name).name == file.path.name:
+            why = 'if the schema means itself, it needs this name as its "$id"'
+        raise UsageError(printable(f"{file.path} refers to {name}, which is not found"), why)
 
     @cached_property
     def _latest(self) -> list[Entry]:
@@ -250,17 +339,21 @@ class _Place:
     @cached_property
     def _by_name(self) -> dict[tuple[SchemaType, str], Path]:
         found: dict[tuple[SchemaType, str], Path] = {}
+        listed: dict[tuple[SchemaType, str], Path] = {}
         for path in filter(os.path.isfile, self.files):
             with contextlib.suppress(UsageError):  # the file may have nothing to do with ours
                 kind = self.kind or ENDINGS[path.suffix.lower()]
-                found.setdefault((kind, _own_name(_read(path))), path)
-        return found
+                names = _own_names(kind, _read(path))
+                for name in names:
+                    # A file of its own counts before a list that repeats the type.
+                    (found if len(names) == 1 else listed).setdefault((kind, name), path)
+        return listed | found
 
     def subject_of(self, path: Path) -> str:
         """Files in different directories often have the same name, so the subject begins with the
         directory, unless it is that of a topic."""
         below = Path(os.path.relpath(path.parent, self.root))
-        is_plain = path.stem.endswith(("-key", "-value")) or ".." in below.parts
+        is_plain = _is_of_topic(path.stem) or ".." in below.parts
         return path.stem if is_plain else str(below / path.stem)
 
     def find(self, name: str, file: _File) -> Path | None:
@@ -272,45 +365,67 @@ class _Place:
         if file.type is SchemaType.PROTOBUF:
             # An import begins at the root of the project's files, which may be further up.
             paths = [self.root / relative, *(up / relative for up in file.path.absolute().parents)]
-        beside = here / PurePosixPath(relative).name
-        paths += [beside] if beside != file.path else []
-        has_schema = (path for path in paths if path.suffix.lower() in ENDINGS)
-        return next(filter(os.path.isfile, has_schema), None)
+        return next(filter(_is_schema_file, paths), None)
 
 
-def _entry(file: _File) -> Entry | None:
+def _is_schema_file(path: Path) -> bool:
+    return path.suffix.lower() in ENDINGS and os.path.isfile(path)  # noqa: PTH113 - never raises
+
+
+def _is_of_topic(subject: str) -> bool:
+    return subject.endswith(("-key", "-value"))
+
+
+def _absolute(path: Path) -> Path:
+    return Path(os.path.abspath(path))  # noqa: PTH100 - a link to a file has its own subject
+
+
+def _entry(file: _File, *, by_import_path: bool = True) -> Entry | None:
     """The file as a request has it. None if one of its references is not in the registry."""
     references = []
     for name, each in file.references.items():
-        stored = each.stored if isinstance(each, _File) else each
+        if isinstance(each, _File):
+            stored = (each.imported.get(name, each) if by_import_path else each).stored
+        else:
+            stored = each
         if stored is None:
             return None
         references.append(Reference(name, stored.subject or "", stored.version or 0))
     return Entry(file.text, file.type, tuple(references) or None)
 
 
-def _own_name(text: str) -> str:
-    """The full name of an Avro schema, or the `$id` of a JSON Schema; "" if it has neither."""
+def _own_names(kind: SchemaType, text: str) -> list[str]:
+    """The full name of an Avro type, or of each type in a list, or the `$id` of a JSON Schema."""
+    with contextlib.suppress(InvalidSchema, ValueError, RecursionError):
+        if kind is SchemaType.AVRO:
+            root = Parser(text, {}).root
+            types = root.inner if root.kind == "union" else [root]
+            return [each.name for each in types if each.name and each.kind]
+        match json.loads(text, strict=False):
+            case {"$id": str(id)} | {"$schema": _, "id": str(id)}:  # Draft 4 has `id`.
+                return [id.rstrip("#")]
+    return []
+
+
+def _has_data(path: Path, expects_schema: bool) -> bool:
+    """Data can be larger than a schema, so only its start is read."""
+    if path.suffix.lower() != ".json" or not _is_schema_file(path):  # A pipe is read only once.
+        return False
+    start = _start(path)
+    text = start.decode(json.detect_encoding(start), errors="replace")
+    return is_data(text, expects_schema=expects_schema)
+
+
+def _start(path: Path) -> bytes:
     try:
-        schema = json.loads(text, strict=False)
-    except (ValueError, RecursionError):
-        return ""
-    match schema:
-        case {"$id": str(id)}:
-            return id.rstrip("#")
-        case {"name": str(name), "namespace": str(space)} if space and "." not in name:
-            return f"{space}.{name}"
-        case {"name": str(name)}:
-            return name
-    return ""
+        with path.open("rb") as file:
+            return file.read(4 * TEXT_BYTES_MAX + 1)  # UTF-32 has 4 bytes for a letter
+    except OSError as error:
+        _unreadable(error)
 
 
 def _read(path: Path) -> str:
-    try:
-        with path.open("rb") as file:
-            content = file.read(4 * TEXT_BYTES_MAX + 1)  # UTF-32 has 4 bytes for a letter
-    except OSError as error:
-        _unreadable(error)
+    content = _start(path)
     if (
         len(content) > 4 * TEXT_BYTES_MAX
         or len(text := decoded(content, str(path))) > TEXT_BYTES_MAX

@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
+from kcluster.registry.client import Entry, Reference
 from kcluster.registry.schema_files import SchemaFiles, register_directory
+from kcluster.schemas.schema import SchemaType
 from tests.registry.served import Registry, record, running
 
 
@@ -22,7 +24,7 @@ def registry() -> Iterator[Registry]:
 def write(root: Path, files: dict[str, object], encoding: str = "utf-8") -> None:
     for name, content in files.items():
         text = content if isinstance(content, str) else json.dumps(content, indent=2)
-        (root / name).parent.mkdir(exist_ok=True)
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text, encoding, newline="\r\n")
 
 
@@ -42,7 +44,8 @@ def test_referenced_files_come_first_and_a_second_start_adds_nothing(
     write(tmp_path, files, "utf-16")
     (tmp_path / "b2-value.avsc").symlink_to("a-value.avsc")
     first = register_directory(registry.client, tmp_path)
-    subjects = ["z", "a-value", "common/place", "b-value", "b2-value", "zz/m", "c-key"]
+    subjects = ["z", "a-value", "common/place", "b-value", "b2-value", "zz/m"]
+    subjects += ["zz/m.proto", "c-key"]
     assert [(each.subject, each.is_new) for each in first] == [(each, True) for each in subjects]
     records = len(registry.log)
     write(tmp_path, files, "utf-8-sig")
@@ -66,9 +69,10 @@ def test_a_reference_without_a_file_is_found_among_the_subjects(
     [
         ({"a.avsc": record("A", b="B"), "b.avsc": record("B", a="A")}, "a.avsc -> b.avsc -> a.a"),
         ({"a.avsc": record("A", b="B")}, "a.avsc refers to shop.B, which is not found"),
-        ({"a.avsc": '"int"', "a.json": {}}, "a.json have the same subject, a"),
+        ({"a.avsc": '"int"', "a.json": {"type": "string"}}, "a.json have the same subject, a"),
         ({"a.avsc": "{"}, "a.avsc is not a valid schema"),
-        ({"a.json": "[" * 10_000 + "]" * 10_000}, "a.json is not a valid schema"),
+        ({"a.json": '{"not":' * 10_000 + "}" * 10_000}, "a.json is not a valid schema"),
+        ({"a.avsc": '"int"', "b.json": {"type": "strng"}}, "b.json is not a valid schema"),
         ({"a.proto": " " * 10_000_000}, "a.proto is too large"),
         ({"a.avsc": "\n"}, "a.avsc is empty"),
         ({"a.txt": ""}, "has no files with schemas"),
@@ -98,3 +102,120 @@ def test_check_finds_a_mandatory_field_that_was_added_to_a_referenced_file(
     registry.client.request("PUT", "/config", {"compatibility": "FORWARD"})
     results = list(SchemaFiles(registry.client, [tmp_path / "o.avsc"]).check())
     assert [each.incompatibilities for each in results] == [[], []]
+
+
+def proto(name: str, *imports: str) -> str:
+    lines = "".join(f'import "{each}";' for each in imports)
+    return f'syntax = "proto3"; {lines} message {name} {{}}'
+
+
+UNIT, BOX = proto("Unit"), proto("Box", "base/unit.proto")
+ORDER = proto("Order", "base/box.proto")
+
+
+def referring(text: str, name: str, subject: str) -> Entry:
+    return Entry(text, SchemaType.PROTOBUF, (Reference(name, subject, 1),))
+
+
+def references_of(registry: Registry, subject: str) -> list[str]:
+    return [each.subject for each in registry.client.version(subject).references or ()]
+
+
+@pytest.mark.parametrize(
+    ("subject", "was_registered"),
+    [("orders-value", False), ("orders-value", True), ("Order", True)],
+)
+def test_serializers_find_imports_under_their_paths(
+    registry: Registry, tmp_path: Path, subject: str, was_registered: bool
+) -> None:
+    client, unit = registry.client, Entry(UNIT, SchemaType.PROTOBUF)
+    if was_registered:  # by a release that knew only the subjects without an ending
+        client.register("base/unit", unit)
+        client.register("base/box", referring(BOX, "base/unit.proto", "base/unit"))
+        client.register(subject, referring(ORDER, "base/box.proto", "base/box"))
+    write(tmp_path, {"base/unit.proto": UNIT, "base/box.proto": BOX, f"{subject}.proto": ORDER})
+    register_directory(client, tmp_path)
+    assert client.look_up("base/unit.proto", unit)
+    assert client.look_up("base/box.proto", referring(BOX, "base/unit.proto", "base/unit.proto"))
+    assert client.look_up(subject, referring(ORDER, "base/box.proto", "base/box.proto"))
+    assert client.versions("base/unit") == client.versions("base/box") == [1]
+    assert not any(each.is_new for each in register_directory(client, tmp_path))
+    checked = [each.version for each in SchemaFiles(client, [tmp_path]).check()]
+    assert checked == [1, 1, 1 + was_registered]
+
+
+def test_a_file_that_nothing_imports_yet_has_its_path_as_a_subject(
+    registry: Registry, tmp_path: Path
+) -> None:
+    write(tmp_path, {"lib/base/unit.proto": UNIT, "app/box-value.proto": BOX})
+    register_directory(registry.client, tmp_path / "lib")
+    register_directory(registry.client, tmp_path / "app")
+    assert references_of(registry, "box-value") == ["base/unit.proto"]
+
+
+def test_check_compares_a_file_with_the_subject_of_its_import_path(
+    registry: Registry, tmp_path: Path
+) -> None:
+    registry.client.register("base/unit.proto", Entry(proto("Other"), SchemaType.PROTOBUF))
+    write(tmp_path, {"base/unit.proto": UNIT})
+    results = SchemaFiles(registry.client, [tmp_path]).check()
+    assert [each.subject for each in results if each.incompatibilities] == ["base/unit.proto"]
+
+
+def test_an_import_that_means_two_files_gets_no_subject(registry: Registry, tmp_path: Path) -> None:
+    for team in "ab":
+        own = {"c.proto": proto(team.upper()), f"{team}-value.proto": proto("V", "c.proto")}
+        write(tmp_path / team, dict(own))
+    notes: list[str] = []
+    register_directory(registry.client, tmp_path, notes.append)
+    assert [references_of(registry, f"{team}-value") for team in "ab"] == [["a/c"], ["b/c"]]
+    assert ["c.proto gets no subject" in each for each in notes] == [True]
+
+
+@pytest.mark.parametrize("given", ["app lib", "lib app", "app/* lib/base/*", "."])
+def test_a_reference_is_found_in_another_folder_of_the_command(
+    registry: Registry, tmp_path: Path, given: str
+) -> None:
+    files: dict[str, object] = {
+        "app/a-value.avsc": record("Order", by="Customer"),
+        "app/b-value.json": {"$ref": "base/place.json"},
+        "app/c-value.proto": BOX,
+        "lib/base/customer.avsc": record("Customer"),
+        "lib/base/place.json": {"type": "string"},
+        "lib/base/unit.proto": UNIT,
+    }
+    write(tmp_path, files)
+    paths = [x for each in given.split() for x in tmp_path.parent.glob(f"{tmp_path.name}/{each}")]
+    list(SchemaFiles(registry.client, paths).register())
+    found = [Path(*references_of(registry, f"{each}-value")).name for each in "abc"]
+    assert found == ["customer", "place", "unit.proto"]
+
+
+def test_a_list_of_avro_types_is_one_reference(registry: Registry, tmp_path: Path) -> None:
+    order = record("Order", by="Customer", item="Item")
+    write(tmp_path, {"a/o.avsc": order, "a/types.avsc": [record("Customer"), record("Item")]})
+    register_directory(registry.client, tmp_path / "a")
+    write(tmp_path, {"b/p.avsc": order})
+    register_directory(registry.client, tmp_path / "b")
+    assert references_of(registry, "o") == references_of(registry, "p") == ["types"]
+
+
+def test_data_is_named_and_left_out_unless_it_is_all_that_was_given(
+    registry: Registry, tmp_path: Path
+) -> None:
+    data: dict[str, object] = {
+        "examples/large.json": {"rows": ["é" * 1000] * 1000},
+        "examples/o-value.json": {"id": 7},
+    }
+    write(tmp_path, {**data, "o-value.json": {"$ref": "any.json"}, "any.json": {}})
+    for path in ("examples", "examples/o-value.json"):
+        with pytest.raises(UsageError, match="is not a schema"):
+            SchemaFiles(registry.client, [tmp_path / path])
+    notes: list[str] = []
+    register_directory(registry.client, tmp_path, notes.append)
+    assert registry.client.subjects() == ["any", "o-value"]
+    assert notes == [f"{tmp_path / name} is left out: it is no schema" for name in data]
+    forced = SchemaFiles(
+        registry.client, [tmp_path / "examples/o-value.json"], "x", SchemaType.JSON
+    )
+    assert [each.is_new for each in forced.register()] == [True]
