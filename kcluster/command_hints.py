@@ -49,7 +49,7 @@ GROUPS = frozenset({
 SYNONYMS = {
     "list": "ls",
     **{f"{group} list": f"{group} ls" for group in GROUPS - {"clock", "cert", "bench", "config"}},
-    **{f"{group} rm": f"{group} delete" for group in ("topic", "group")},
+    **{f"{group} rm": f"{group} delete" for group in ("topic", "group", "schema")},
     **{f"{group} delete": f"{group} rm" for group in ("user", "acl", "snapshot")},
 }
 """Other names of commands. `own_names` replaces them before anything reads the command line, so

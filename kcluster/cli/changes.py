@@ -29,6 +29,7 @@ READS: Final = frozenset({
 READS_WITHOUT: Final = {
     "topic config": ("pairs", "removed"),
     "group config": ("pairs", "removed"),
+    "schema config": ("level", "reset"),
     "consume": ("group", "share"),
     "top": ("allow_changes",),
 }
@@ -47,6 +48,7 @@ QUESTIONS: Final = {
     "group delete": "delete group {names} and all offsets",
     "group reset": "replace the offsets of group {name}",
     "acl rm": "remove all ACLs that match these options",
+    "schema delete": "{how}delete {versions} of subject {subject}",
 }
 """The commands that delete something in any Kafka cluster, and what each asks. `transaction abort`
 asks for every cluster."""
@@ -109,5 +111,7 @@ def _confirm(command: str, context: Any, where: str) -> None:
     if is_answered or sys.stdin is None or not sys.stdin.isatty():
         return
     values = context.params | {"names": ", ".join(context.params.get("names", ()))}
+    values["how"] = "permanently " if values.get("permanent") else ""
+    values["versions"] = f"version {values['version']}" if values.get("version") else "all versions"
     if not output.confirms(f"in {where}: {QUESTIONS[command].format_map(values)}?"):
         raise UsageError("nothing was changed", f"{command} has to be confirmed", "--yes")

@@ -39,7 +39,7 @@ OPTIONS = "options"
 """Name of the table with the configs that -X sets."""
 CLUSTER = "cluster"
 
-ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "yes")
+ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "permanent", "yes")
 """Options that delete data. Files and variables cannot set them, so that no data is ever deleted
 because of a forgotten setting."""
 

@@ -35,6 +35,7 @@ WORDS: Final = {
     "users": "user ls", "acls": "acl ls", "quotas": "quota ls", "perf": "bench produce",
     "reset": "group reset", "clean": "topic cleanup", "topic delete-records": "topic trim",
     "topic unset": "topic config", "group unset": "group config",
+    "schema compatibility-level": "schema config",
 }  # fmt: skip
 """Words that a user may type, and the kcluster command for each. One for `topic ls`, the list of a
 group, also stands for the group: `topics create` means `topic create`. A word for a command in
@@ -120,6 +121,7 @@ NEEDED: Final = {
 DELETING: Final = frozenset({
     "purge", "remove-broker", "topic delete", "topic trim", "group delete", "group reset",
     "transaction abort", "quota unset", "snapshot rm", "snapshot restore", "acl rm", "user rm",
+    "schema delete",
 })  # fmt: skip
 """Commands that delete or replace what cannot be restored."""
 

@@ -1,9 +1,9 @@
-"""`kcluster schema ...`: list, show, register and check the schemas of a registry."""
+"""`kcluster schema ...`: list, show, register, check and delete the schemas of a registry."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -16,21 +16,23 @@ from kcluster.cli.options import (
     Bootstrap,
     ClusterName,
     Format,
+    IfExists,
     OutputFormat,
     RegistryUrl,
 )
-from kcluster.cli.parameters import argument, option, shared
+from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.command_hints import naming
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Entry, Refused, RegistryClient
 from kcluster.registry.errors import Code
 from kcluster.registry.schema_files import Checked, SchemaFiles
+from kcluster.registry.subjects import LEVELS
 from kcluster.schemas.schema import SchemaType
 
 app = typer.Typer(
     name="schema",
-    help="""List, show, register and check schemas.
+    help="""List, show, register, check and delete schemas.
 
 The commands use the registry of a cluster that was started with --schema-registry, or any other
 registry with --registry URL.
@@ -45,6 +47,9 @@ Type = Annotated[
     SchemaType | None, shared("--type", "Type of the schemas, instead of the ending of the file.")
 ]
 FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
+
+SOFT_DELETED = (Code.SUBJECT_SOFT_DELETED, Code.VERSION_SOFT_DELETED)
+MISSING = (Code.NO_SUBJECT, Code.NO_VERSION, *SOFT_DELETED)
 
 
 @app.command()
@@ -183,6 +188,104 @@ def check(
                 output.data(line)
     if not is_compatible:
         raise typer.Exit(1)
+
+
+@app.command()
+def delete(
+    subject: str = argument("SUBJECT", "Subject, such as orders-value."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    version: int | None = option("--version N", "Delete this version, not all of them.", min=1),
+    permanent: bool = flag("--permanent", "Also remove the ids, which readers of records need."),
+    if_exists: IfExists = False,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Delete a subject, or one of its versions.
+
+    Without --permanent, the deletion is soft: records with these schemas can still be read.
+
+    \b
+    kcluster schema delete orders-value --version 2
+    kcluster schema delete orders-value --permanent
+    """
+    _ensure_named(subject)
+    name = f"subject {subject}" if version is None else f"version {version} of {subject}"
+    versions: list[int] = []
+    with login.required_registry(cluster, bootstrap, registry) as client:
+        for is_permanent in (False, True) if permanent else (False,):
+            try:
+                versions = client.delete(subject, version, permanent=is_permanent)
+                output.tick(f"{name} {'permanently deleted' if is_permanent else 'soft-deleted'}")
+            except Refused as refusal:
+                if refusal.code not in MISSING:
+                    raise
+                if is_permanent != permanent:
+                    continue  # It may be soft-deleted already.
+                if if_exists:
+                    output.note(f"there is no {name}")
+                    break
+                if refusal.code in SOFT_DELETED:
+                    what, why = f"{name} is soft-deleted already", "--permanent also removes ids"
+                    raise UsageError(what, why, "kcluster schema ls", EXIT_UNKNOWN) from None
+                find_version(client, subject, version)  # Its error names what exists.
+                raise
+    if output_format is Format.JSON:
+        fields = {"subject": subject, "versions": versions, "is_permanent": permanent}
+        output.json({"schema": 1, **fields})
+
+
+@app.command()
+def config(
+    subject: str | None = argument("[SUBJECT]", "Subject; without it, the registry.", default=None),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    level: str | None = option("--level LEVEL", f"Set the level: {', '.join(LEVELS)}."),
+    reset: bool = flag("--reset", "Remove the settings, so that the registry's or defaults apply."),
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Show the level of compatibility, or change it.
+
+    The level of the registry applies to each subject that has no level of its own.
+
+    \b
+    kcluster schema config
+    kcluster schema config orders-value --level FULL
+    """
+    _ensure_named(subject)
+    level = None if level is None else _level(level, LEVELS)
+    if level and reset:
+        why = "one sets the level, and the other removes it"
+        raise UsageError("--level cannot be used with --reset", why, "", EXIT_USAGE)
+    with login.required_registry(cluster, bootstrap, registry) as client:
+        if subject and level and subject not in client.subjects():
+            output.note(f"there is no subject {subject} yet; its versions will have this level")
+        elif subject and not level and not client.has_own_level(subject):
+            find_version(client, subject)  # A mistyped subject would show the registry's level.
+        if level or reset:
+            client.set_level(subject, level)
+            output.tick(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
+        source = "subject" if subject and client.has_own_level(subject) else "registry"
+        level = client.level(subject)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "subject": subject, "compatibility": level, "source": source})
+    else:
+        output.table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [[subject, level, source]])
+
+
+def _ensure_named(subject: str | None) -> None:
+    """An unset variable of a script must not turn a request into one for the whole registry."""
+    if subject is not None and not subject.strip():
+        why = "a subject has a name, such as orders-value"
+        raise UsageError("the subject is empty", why, "kcluster schema ls", EXIT_USAGE)
+
+
+def _level(text: str, levels: Sequence[str]) -> str:
+    if (level := text.upper().replace("-", "_")) not in levels:
+        why = f"it has to be one of {', '.join(levels)}"
+        raise UsageError(f"--level {text!r} cannot be used", why, "--level BACKWARD", EXIT_USAGE)
+    return level
 
 
 def _verdict(result: Checked) -> Iterator[str]:

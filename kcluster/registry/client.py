@@ -12,6 +12,7 @@ named. No message contains the password.
 from __future__ import annotations
 
 import base64
+import contextlib
 import functools
 import http.client
 import re
@@ -43,6 +44,9 @@ SLOW_S: Final = 5.0
 its brokers are down."""
 
 ANSWER_BYTES_MAX: Final = 64 << 20
+
+REASON_MAX: Final = 10_000
+"""How many characters an error shows of the reason for a refusal."""
 
 PAGES_MAX: Final = 1000
 """How many requests fetch one list."""
@@ -126,6 +130,10 @@ def subject_path(subject: str, route: str = "subjects") -> str:
     return f"/{route}/{quote(subject, safe='', errors='replace')}"
 
 
+def _config_path(subject: str | None) -> str:
+    return "/config" if subject is None else subject_path(subject, "config")
+
+
 class RegistryClient:
     """All methods raise `Refused` and `Unreachable`. Several threads may call them."""
 
@@ -195,11 +203,31 @@ class RegistryClient:
         """The schema with this id, or with this GUID if it is a text."""
         return self.ask(Entry, "GET", f"/schemas/{'ids' if isinstance(id, int) else 'guids'}/{id}")
 
-    def level(self, subject: str) -> str:
+    def level(self, subject: str | None = None) -> str:
         """The level of compatibility of a subject: its own, or else that of the registry."""
-        path = subject_path(subject, "config")
-        found = self.find(_Level, "GET", f"{path}?defaultToGlobal=true")
+        path = f"{_config_path(subject)}?defaultToGlobal=true"
+        found = None if subject is None else self.find(_Level, "GET", path)
         return (found or self.ask(_Level, "GET", "/config")).level
+
+    def has_own_level(self, subject: str) -> bool:
+        return "compatibilityLevel" in (
+            self.find(dict[str, object], "GET", _config_path(subject)) or ()
+        )
+
+    def set_level(self, subject: str | None, level: str | None) -> None:
+        """The subject None is the whole registry. The level None removes the settings."""
+        if level is not None:
+            self.request("PUT", _config_path(subject), {"compatibility": level})
+        elif subject is None or self.has_own_level(subject):
+            self.request("DELETE", _config_path(subject))
+
+    def delete(self, subject: str, version: int | None, *, permanent: bool = False) -> list[int]:
+        """Delete a version, or all for None, and return their numbers. A registry only deletes
+        permanently what is soft-deleted."""
+        path, query = subject_path(subject), "?permanent=true" * permanent
+        if version is None:
+            return self.ask(list[int], "DELETE", path + query)
+        return [self.ask(int, "DELETE", f"{path}/versions/{version}{query}")]
 
     def look_up(self, subject: str, entry: Entry) -> Entry | None:
         """The version of the subject that is the same as `entry`, if there is one."""
@@ -207,7 +235,19 @@ class RegistryClient:
 
     def register(self, subject: str, entry: Entry) -> Entry:
         """The version of the subject that is the same as `entry`, which is added if necessary."""
-        self.request("POST", f"{subject_path(subject)}/versions", entry)
+        path = f"{subject_path(subject)}/versions"
+        try:
+            self.request("POST", path, entry)
+        except Refused as refusal:
+            if refusal.status != 409:
+                raise
+            # The message has all reasons in one line, in a form that differs between registries.
+            with contextlib.suppress(RequestFailed):
+                found = self.ask(_Reasons, "POST", f"/compatibility{path}?verbose=true", entry)
+                if found.messages:
+                    first = f"it is incompatible with {subject} at the level {self.level(subject)}"
+                    refusal.why = "\n".join(map(printable, [first, *found.messages]))[:REASON_MAX]
+            raise
         # Registries before Confluent's 8.0 only answer with the id.
         return self.ask(Entry, "POST", subject_path(subject), entry)
 
@@ -389,7 +429,9 @@ class RegistryClient:
         elif wait_s:
             why += f"; it asks for a pause of {wait_s:,.0f} s"
         what = f"the schema registry at {self.url} refuses the request"
-        refusal = Refused(what, printable(why[:10_000]), hint, EXIT_UNKNOWN if status == 404 else 1)
+        refusal = Refused(
+            what, printable(why[:REASON_MAX]), hint, EXIT_UNKNOWN if status == 404 else 1
+        )
         refusal.status, refusal.code = status, failure.error_code
         refusal.is_temporary, refusal.retry_after_s = status in retries.TEMPORARY_STATUSES, wait_s
         return refusal
@@ -399,9 +441,13 @@ class _Level(msgspec.Struct):
     level: str = msgspec.field(name="compatibilityLevel")
 
 
+class _Reasons(msgspec.Struct):
+    messages: list[str] | None = None
+
+
 # msgspec 0.22 examines a class at its first use, and crashes when another thread decodes the same
 # class meanwhile. So that first use is here.
-msgspec.json.Decoder(tuple[Entry, _Failure, _Level])
+msgspec.json.Decoder(tuple[Entry, _Failure, _Level, _Reasons])
 
 
 def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:

@@ -32,6 +32,8 @@ CHANGES = [
     "topic config a -d b", "group config a -X b=c", "group config a -d b", "produce a b",
     "consume a -g b", "consume a --share b", "transaction abort a --confirm a", "load -o json",
     "acl add --allow-principal User:a --topic b", "schema register a.avsc", "top --allow-changes",
+    "schema delete a", "schema rm a --permanent", "schema config --level NONE",
+    "schema config a --reset",
 ]  # fmt: skip
 
 Run = Callable[[str], tuple[int, str]]

@@ -14,6 +14,7 @@ from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
 from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
+from tests.cli.test_changes import answer
 from tests.client.secure_broker import SecureBroker
 from tests.client.secure_broker import running as running_broker
 from tests.registry.served import Registry, record, running
@@ -45,7 +46,8 @@ def test_check_names_each_incompatibility_and_exits_with_1(registry: Registry, r
     assert (code, len(printed.splitlines())) == (1, 3)
     assert "item" in printed
     assert "paid" in printed
-    assert run(f"schema register {file} {at}")[0] == 1
+    code, _, refused = run(f"schema register {file} {at}")
+    assert (code, refused.splitlines()[2:-1]) == (1, printed.splitlines()[1:])
     assert run(f"schema check {file} --subject other {at}")[0] == 0
     file.write_text(json.dumps(record("Order")))
     assert json.loads(run(f"schema check {file} {at} -o json")[1])["is_compatible"] is True
@@ -54,6 +56,57 @@ def test_check_names_each_incompatibility_and_exits_with_1(registry: Registry, r
     assert [each["version"] for each in listed] == [1, 2]
     assert json.loads(run(f"schema show orders-value {at}")[1]) == record("Order")
     assert "its versions are 1, 2" in run(f"schema show orders-value --version 3 {at}")[2]
+
+
+def test_delete_is_soft_unless_it_is_told_otherwise(registry: Registry, run: Run) -> None:
+    registry.add("orders-value", record("Order"))
+    delete = f"schema rm --registry {registry.url} -o json orders-value"
+    assert "its versions are 1, 2" in run(f"{delete} --version 3 --permanent")[2]
+    assert json.loads(run(f"{delete} --version 1")[1])["versions"] == [1]
+    assert registry("GET /subjects/orders-value/versions") == [2]
+    assert "schema" in registry("GET /schemas/ids/1")
+    code, _, errors = run(f"{delete} --version 1")
+    assert (code, "soft-deleted already" in errors) == (4, True)
+    assert run(f"{delete} --version 1 --permanent")[0] == 0
+    assert registry("GET /schemas/ids/1") == 40403
+    assert json.loads(run(f"{delete} --permanent")[1])["versions"] == [2]
+    assert registry("GET /subjects?deleted=true") == ["orders-key"]
+    assert [run(delete + more)[0] for more in ("", " --permanent", " --if-exists")] == [4, 4, 0]
+    assert run(f"schema rm orders-key --if-exists --registry {registry.url}/wrong")[0] == 4
+    registry("PUT /mode", {"mode": "READONLY"})
+    assert run(f"schema rm orders-key --if-exists --registry {registry.url}")[0] == 1
+
+
+def test_delete_asks_for_a_saved_name(
+    registry: Registry, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with running_broker(SecureBroker(None, (), {})) as broker:
+        run(f"top -b {broker.address} --save test --registry {registry.url}")
+    answer(monkeypatch, "n\nn\ny\n")
+    delete = "schema delete orders-key -c test"
+    assert ": delete version 1 of subject orders-key?" in run(f"{delete} --version 1")[2]
+    assert ": permanently delete all versions of" in run(f"{delete} --permanent")[2]
+    assert len(registry("GET /subjects")) == 2
+    monkeypatch.setenv("KCLUSTER_SCHEMA_DELETE_PERMANENT", "1")
+    assert run(delete)[0] == 0
+    assert registry("GET /subjects?deletedOnly=true") == ["orders-key"]
+
+
+def test_config_shows_and_sets_levels(registry: Registry, run: Run) -> None:
+    def shown(options: str) -> tuple[str, str]:
+        found = json.loads(run(f"{config} {options} -o json")[1])
+        return found["compatibility"], found["source"]
+
+    config = f"schema config --registry {registry.url}"
+    assert shown("--level full-transitive") == ("FULL_TRANSITIVE", "registry")
+    assert shown("orders-key --level NONE") == ("NONE", "subject")
+    assert shown("orders-value") == shown("") == ("FULL_TRANSITIVE", "registry")
+    assert shown("orders-key --reset") == shown("orders-key --reset") == shown("")
+    assert shown("--reset") == ("BACKWARD", "registry")
+    assert [run(f"{config} {each}")[0] for each in ("orders", "orders --reset")] == [4, 4]
+    assert "no subject orders yet" in run(f"{config} orders --level FULL")[2]
+    assert [run(f"{config} --level {each}")[0] for each in ("fool", "FULL --reset")] == [2, 2]
+    assert main.run([*config.split(), "", "--level", "NONE"]) == 2
 
 
 def test_a_hint_repeats_the_registry_without_its_password(registry: Registry, run: Run) -> None:
