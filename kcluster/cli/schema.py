@@ -21,11 +21,12 @@ from kcluster.cli.options import (
     RegistryUrl,
 )
 from kcluster.cli.parameters import argument, flag, option, shared
-from kcluster.command_hints import naming
+from kcluster.command_hints import naming, quoted
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Entry, Refused, RegistryClient
 from kcluster.registry.errors import Code
+from kcluster.registry.file_checks import CheckedFiles, compare
 from kcluster.registry.schema_files import Checked, SchemaFiles
 from kcluster.registry.subjects import LEVELS
 from kcluster.schemas.schema import SchemaType
@@ -146,9 +147,10 @@ def register(
     kcluster schema register orders-value.avsc
     kcluster schema register order.proto --subject orders-value
     """
+    _ensure_one_file(files, subject)
     rows = []
     with login.required_registry(cluster, bootstrap, registry) as client:
-        for each in _files(client, files, subject, kind).register():
+        for each in SchemaFiles(client, files, subject, kind).register():
             rows.append({**each._asdict(), "path": printable(str(each.path))})
             if output_format is not Format.JSON:
                 state = "registered as" if each.is_new else "is already"
@@ -164,6 +166,11 @@ def check(
     cluster: ClusterName = DEFAULT_CLUSTER,
     subject: Subject = None,
     kind: Type = None,
+    existing: bool = flag("--existing", "Fail for a file whose subject does not exist."),
+    against: Path | None = option(
+        "--against OLD", "Compare with this file or directory, instead of a registry."
+    ),
+    level: str | None = option("--level LEVEL", "Level for --against, instead of BACKWARD."),
     output_format: OutputFormat = Format.TABLE,
     registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
@@ -173,19 +180,46 @@ def check(
     The command registers nothing. It names each incompatibility, and exits with 1 if there is one.
 
     \b
-    kcluster schema check orders-value.avsc
+    kcluster schema check orders-value.avsc --existing
     kcluster schema check schemas/ --registry https://registry.example.com
+    kcluster schema check schemas/ --against released/schemas/ --level FULL
     """
-    with login.required_registry(cluster, bootstrap, registry) as client:
-        results = list(_files(client, files, subject, kind).check())
+    _ensure_one_file(files, subject)
+    earlier: dict[str, Path] = {}
+    same: dict[str, dict[str, list[str]]] = {}
+    if against is not None:
+        level = _level("BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"])
+        results, earlier = compare(files, against, level, subject, kind)
+    elif level is not None:
+        why = "a registry applies the level of each subject"
+        raise UsageError("--level needs --against", why, "kcluster schema config", EXIT_USAGE)
+    else:
+        with login.required_registry(cluster, bootstrap, registry) as client:
+            found = CheckedFiles(client, files, subject, kind)
+            results = list(found.check())
+            same = {
+                each.subject: found.same_types(each.subject) for each in results if each.is_first
+            }
+    for each in results:
+        if existing and each.is_first:
+            each.incompatibilities.append("The subject does not exist, and --existing needs it.")
+    subjects = {each.subject for each in results}
+    only_old = [printable(str(path)) for name, path in earlier.items() if name not in subjects]
     is_compatible = not any(each.incompatibilities for each in results)
     if output_format is Format.JSON:
-        rows = [{**each._asdict(), "path": printable(str(each.path))} for each in results]
-        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows})
+        rows = [
+            each._asdict()
+            | {"path": printable(str(each.path)), "same_types": same.get(each.subject, {})}
+            for each in results
+        ]
+        more = {} if against is None else {"only_old": only_old}
+        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows, **more})
     else:
         for each in results:
-            for line in _verdict(each):
+            for line in _verdict(each, earlier, same.get(each.subject, {})):
                 output.data(line)
+        for path in only_old:
+            output.data(f"! {path} has no new file, and was not compared")
     if not is_compatible:
         raise typer.Exit(1)
 
@@ -288,25 +322,30 @@ def _level(text: str, levels: Sequence[str]) -> str:
     return level
 
 
-def _verdict(result: Checked) -> Iterator[str]:
+def _verdict(
+    result: Checked, earlier: dict[str, Path], same_types: dict[str, list[str]]
+) -> Iterator[str]:
+    other = earlier.get(result.subject, result.subject)
     if result.incompatibilities:
-        yield f"✗ {result.path} is not compatible with {result.subject}"
+        yield f"✗ {result.path} is not compatible with {other}"
         yield from (f"  {why}" for why in result.incompatibilities)
+    elif result.is_first and earlier:
+        yield f"! {result.path} has no old file, and was not compared"
     elif result.is_first:
-        yield f"✓ {result.path} would be the first version of {result.subject}"
+        yield f"{'!' if same_types else '✓'} {result.path} would be the first version of {other}"
     elif result.version is not None:
-        yield f"✓ {result.path} is version {result.version} of {result.subject}"
+        yield f"✓ {result.path} is version {result.version} of {other}"
     else:
-        yield f"✓ {result.path} is compatible with {result.subject}"
+        yield f"✓ {result.path} is compatible with {other}"
+    for subject, names in same_types.items():
+        hint = f"--subject {quoted(subject)} compares the file with it"
+        yield f"  The subject {subject} also has {', '.join(names)}; {hint}."
 
 
-def _files(
-    client: RegistryClient, paths: list[Path], subject: str | None, kind: SchemaType | None
-) -> SchemaFiles:
+def _ensure_one_file(paths: list[Path], subject: str | None) -> None:
     if subject is not None and (not subject or len(paths) > 1 or paths[0].is_dir()):
         why = "it needs a name, and exactly one file"
         raise UsageError("--subject cannot be used here", why, "", EXIT_USAGE)
-    return SchemaFiles(client, paths, subject, kind)
 
 
 def _fields(entry: Entry) -> dict[str, Any]:

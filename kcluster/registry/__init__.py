@@ -17,5 +17,6 @@ client        requests to any registry
 retries       when a request is repeated
 data_files    tells example data from JSON Schemas
 schema_files  registers and checks files, together with those to which they refer
+file_checks   compares files with earlier ones, and finds other subjects with their types
 values        decodes and encodes the keys and values of records
 """

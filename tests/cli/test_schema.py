@@ -58,6 +58,59 @@ def test_check_names_each_incompatibility_and_exits_with_1(registry: Registry, r
     assert "its versions are 1, 2" in run(f"schema show orders-value --version 3 {at}")[2]
 
 
+def write(path: str, schema: object) -> None:
+    Path(path).parent.mkdir(exist_ok=True)
+    Path(path).write_text(json.dumps(schema))
+
+
+def test_check_warns_of_another_subject_with_the_same_type(registry: Registry, run: Run) -> None:
+    registry.add("lines-value", record("OrderLine"))
+    write("Order.avsc", record("Order", item="int"))
+    check = f"schema check Order.avsc --registry {registry.url}"
+    code, printed, _ = run(check)
+    assert (code, printed[0], "--subject orders-value" in printed) == (0, "!", True)
+    (found,) = json.loads(run(f"{check} -o json")[1])["files"]
+    assert found["same_types"] == {"orders-value": ["shop.Order"]}
+    code, printed, _ = run(f"{check} --existing -o json")
+    assert (code, json.loads(printed)["is_compatible"]) == (1, False)
+    write("Order.avsc", record("Order"))
+    assert run(f"{check} --existing --subject orders-value")[0] == 0
+    assert run(f"{check} --level FULL")[0] == 2
+
+
+def test_check_compares_directories_without_a_registry(run: Run) -> None:
+    for side, amount in (("old", "int"), ("new", "long")):
+        write(f"{side}/Money.avsc", record("Money", amount=amount))
+        write(f"{side}/orders-value.avsc", record("Order", price="shop.Money"))
+        write(f"{side}/only-{side}.avsc", "string")
+    check = "schema check new --against old"
+    code, printed, _ = run(check)
+    assert (code, printed.count("✓")) == (0, 2)
+    assert "! new/only-new.avsc has no old file" in printed
+    assert "! old/only-old.avsc has no new file" in printed
+    assert json.loads(run(f"{check} -o json")[1])["only_old"] == ["old/only-old.avsc"]
+    code, printed, _ = run(f"{check} --level full")
+    assert (code, printed.count("cannot read new data")) == (1, 2)
+    assert run("schema check old --against new")[0] == 1
+    assert run("schema check old --against new --level FORWARD")[0] == 0
+    assert [run(f"{check} {each}")[0] for each in ("--existing", "--level NONE")] == [1, 2]
+
+
+def test_check_compares_two_files_and_fails_if_it_compares_nothing(run: Run) -> None:
+    write("new/Order.avsc", record("Order", price="shop.Money"))
+    assert "is not found" in run("schema check new --against new")[2]
+    for side in ("old", "new"):
+        write(f"{side}/Money.avsc", record("Money"))
+    write("released", record("Order"))
+    code, printed, _ = run("schema check new/Order.avsc --against released")
+    assert (code, "price" in printed) == (1, True)
+    write("other.json", {"type": "object"})
+    assert "the old one has JSON" in run("schema check new/Order.avsc --against other.json")[1]
+    for line in ("new/Order.avsc --against old", "new --against new", "new --against other.json"):
+        code, _, errors = run(f"schema check {line}")
+        assert (code, "nothing was compared" in errors) == (2, True), line
+
+
 def test_delete_is_soft_unless_it_is_told_otherwise(registry: Registry, run: Run) -> None:
     registry.add("orders-value", record("Order"))
     delete = f"schema rm --registry {registry.url} -o json orders-value"

@@ -1,0 +1,93 @@
+"""Checks of schema files that no registry makes: the comparison with earlier files, and the search
+for other subjects with the same type."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NoReturn, cast
+
+from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.model import printable
+from kcluster.registry.client import Refused, RegistryClient
+from kcluster.registry.schema_files import ENDINGS, Checked, SchemaFiles, _about, _File
+from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
+
+
+class CheckedFiles(SchemaFiles):
+    def same_types(self, subject: str) -> dict[str, list[str]]:
+        """The other subjects whose latest version has a type of the file with this subject, each
+        with the names of these types. Those that the user may not read are left out."""
+        schema = self._schema(next(f for f in self._files.values() if f.subject == subject))
+        names, found = set(schema.type_names()), {}
+        with contextlib.suppress(Refused):
+            for entry in self._latest if names else ():
+                # Parsing can start a compiler, so the text is searched first.
+                is_likely = any(name.rpartition(".")[2] in entry.schema for name in names)
+                if is_likely and entry.type is schema.type and entry.subject != subject:
+                    with contextlib.suppress(InvalidSchema, Refused):
+                        if same := names.intersection(self._schema(entry).type_names()):
+                            found[entry.subject or ""] = sorted(same)
+        return found
+
+
+class _WithoutRegistry(SchemaFiles):
+    def __init__(self, paths: Sequence[Path], subject: str | None, kind: SchemaType | None) -> None:
+        super().__init__(cast(RegistryClient, None), paths, subject, kind)
+        roots = {os.path.abspath(path) for path in paths}  # noqa: PTH100 - as the keys of `_files`
+        self.given = {
+            file.subject: file
+            for path, file in self._files.items()
+            if any(map(path.is_relative_to, roots))
+        }
+        """Files outside of `paths` are only compared as a part of those that refer to them."""
+
+    def parsed(self, subject: str) -> Schema:
+        with _about(self.given[subject].path):
+            return self._schema(self.given[subject])
+
+    def _stored(self, name: str, file: _File) -> NoReturn:
+        what = printable(f"{file.path} refers to {name}, which is not found")
+        raise UsageError(what, "no file beside it has this name or defines it")
+
+
+def compare(
+    paths: Sequence[Path], against: Path, level: str, subject: str | None, kind: SchemaType | None
+) -> tuple[list[Checked], dict[str, Path]]:
+    """Compare each file with the earlier one that has its subject, or two single files whatever
+    their names are. Returns the results, and all earlier files by their subjects. Raises
+    UsageError, also when there is nothing to compare."""
+    new = _WithoutRegistry(paths, subject, kind)
+    if len(paths) == 1 and not (paths[0].is_dir() or against.is_dir()):
+        ((subject, file),) = new.given.items()
+        # The name of a pipe, as of <(git show ...), has no ending.
+        kind = kind or ENDINGS.get(against.suffix.lower(), file.type)
+        old = _WithoutRegistry([against], subject, kind)
+    else:
+        old = _WithoutRegistry([against], None, kind)
+    earlier = {name: file.path for name, file in old.given.items()}
+    results = []
+    for name, file in new.given.items():
+        schema, is_first = new.parsed(name), name not in earlier
+        reasons = [] if is_first else list(_violations(level, schema, old.parsed(name)))
+        results.append(Checked(file.path, name, None, is_first, reasons))
+    if all(each.is_first or each.path.samefile(earlier[each.subject]) for each in results):
+        lines = [
+            "no new file has the subject of a different old file",
+            f"new subjects: {printable(', '.join(new.given))}",
+            f"old subjects: {printable(', '.join(earlier))}",
+        ]
+        raise UsageError("nothing was compared", "\n".join(lines), "", EXIT_USAGE)
+    return results, earlier
+
+
+def _violations(level: str, new: Schema, old: Schema) -> Iterator[str]:
+    if new.type is not old.type:
+        yield f"The new schema has the type {new.type}, and the old one has {old.type}."
+        return
+    if not level.startswith("FORWARD"):
+        yield from (f"The new schema cannot read old data: {why}" for why in new.cannot_read(old))
+    if not level.startswith("BACKWARD"):
+        yield from (f"The old schema cannot read new data: {why}" for why in old.cannot_read(new))
