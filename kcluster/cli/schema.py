@@ -150,7 +150,10 @@ def register(
     _ensure_one_file(files, subject)
     rows = []
     with login.required_registry(cluster, bootstrap, registry) as client:
-        for each in SchemaFiles(client, files, subject, kind).register():
+        found = SchemaFiles(client, files, subject, kind)
+        for note in found.notes:
+            output.note(note)
+        for each in found.register():
             rows.append({**each._asdict(), "path": printable(str(each.path))})
             if output_format is not Format.JSON:
                 state = "registered as" if each.is_new else "is already"
@@ -189,13 +192,15 @@ def check(
     same: dict[str, dict[str, list[str]]] = {}
     if against is not None:
         level = _level("BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"])
-        results, earlier = compare(files, against, level, subject, kind)
+        results, earlier = compare(files, against, level, subject, kind, output.note)
     elif level is not None:
         why = "a registry applies the level of each subject"
         raise UsageError("--level needs --against", why, "kcluster schema config", EXIT_USAGE)
     else:
         with login.required_registry(cluster, bootstrap, registry) as client:
             found = CheckedFiles(client, files, subject, kind)
+            for note in found.notes:
+                output.note(note)
             results = list(found.check())
             same = {
                 each.subject: found.same_types(each.subject) for each in results if each.is_first

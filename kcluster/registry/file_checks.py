@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NoReturn, cast
 
@@ -54,11 +54,16 @@ class _WithoutRegistry(SchemaFiles):
 
 
 def compare(
-    paths: Sequence[Path], against: Path, level: str, subject: str | None, kind: SchemaType | None
+    paths: Sequence[Path],
+    against: Path,
+    level: str,
+    subject: str | None,
+    kind: SchemaType | None,
+    note: Callable[[str], None],
 ) -> tuple[list[Checked], dict[str, Path]]:
     """Compare each file with the earlier one that has its subject, or two single files whatever
-    their names are. Returns the results, and all earlier files by their subjects. Raises
-    UsageError, also when there is nothing to compare."""
+    their names are. Returns the results, and all earlier files by their subjects. `note` is told
+    which files are left out. Raises UsageError, also when there is nothing to compare."""
     new = _WithoutRegistry(paths, subject, kind)
     if len(paths) == 1 and not (paths[0].is_dir() or against.is_dir()):
         ((subject, file),) = new.given.items()
@@ -67,6 +72,8 @@ def compare(
         old = _WithoutRegistry([against], subject, kind)
     else:
         old = _WithoutRegistry([against], None, kind)
+    for each in (*new.notes, *old.notes):
+        note(each)
     earlier = {name: file.path for name, file in old.given.items()}
     results = []
     for name, file in new.given.items():

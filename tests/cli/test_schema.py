@@ -111,6 +111,15 @@ def test_check_compares_two_files_and_fails_if_it_compares_nothing(run: Run) -> 
         assert (code, "nothing was compared" in errors) == (2, True), line
 
 
+def test_files_that_are_left_out_are_named(registry: Registry, run: Run) -> None:
+    for side in ("old", "new"):
+        write(f"{side}/Money.avsc", record("Money"))
+    write("new/example.json", {"amount": 5})
+    at = f"--registry {registry.url}"
+    for line in (f"check new {at}", f"register new {at}", "check new --against old"):
+        assert run(f"schema {line}")[::2] == (0, "new/example.json is left out: it is no schema\n")
+
+
 def test_delete_is_soft_unless_it_is_told_otherwise(registry: Registry, run: Run) -> None:
     registry.add("orders-value", record("Order"))
     delete = f"schema rm --registry {registry.url} -o json orders-value"
