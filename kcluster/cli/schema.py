@@ -1,9 +1,9 @@
-"""`kcluster schema ...`: list, show, register and check the schemas of a registry."""
+"""`kcluster schema ...`: list, show, register, check and delete the schemas of a registry."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -16,21 +16,24 @@ from kcluster.cli.options import (
     Bootstrap,
     ClusterName,
     Format,
+    IfExists,
     OutputFormat,
     RegistryUrl,
 )
-from kcluster.cli.parameters import argument, option, shared
-from kcluster.command_hints import naming
+from kcluster.cli.parameters import argument, flag, option, shared
+from kcluster.command_hints import naming, quoted
 from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Entry, Refused, RegistryClient
 from kcluster.registry.errors import Code
+from kcluster.registry.file_checks import CheckedFiles, compare
 from kcluster.registry.schema_files import Checked, SchemaFiles
+from kcluster.registry.subjects import LEVELS
 from kcluster.schemas.schema import SchemaType
 
 app = typer.Typer(
     name="schema",
-    help="""List, show, register and check schemas.
+    help="""List, show, register, check and delete schemas.
 
 The commands use the registry of a cluster that was started with --schema-registry, or any other
 registry with --registry URL.
@@ -45,6 +48,9 @@ Type = Annotated[
     SchemaType | None, shared("--type", "Type of the schemas, instead of the ending of the file.")
 ]
 FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
+
+SOFT_DELETED = (Code.SUBJECT_SOFT_DELETED, Code.VERSION_SOFT_DELETED)
+MISSING = (Code.NO_SUBJECT, Code.NO_VERSION, *SOFT_DELETED)
 
 
 @app.command()
@@ -141,9 +147,13 @@ def register(
     kcluster schema register orders-value.avsc
     kcluster schema register order.proto --subject orders-value
     """
+    _ensure_one_file(files, subject)
     rows = []
     with login.required_registry(cluster, bootstrap, registry) as client:
-        for each in _files(client, files, subject, kind).register():
+        found = SchemaFiles(client, files, subject, kind)
+        for note in found.notes:
+            output.note(note)
+        for each in found.register():
             rows.append({**each._asdict(), "path": printable(str(each.path))})
             if output_format is not Format.JSON:
                 state = "registered as" if each.is_new else "is already"
@@ -159,6 +169,11 @@ def check(
     cluster: ClusterName = DEFAULT_CLUSTER,
     subject: Subject = None,
     kind: Type = None,
+    existing: bool = flag("--existing", "Fail for a file whose subject does not exist."),
+    against: Path | None = option(
+        "--against OLD", "Compare with this file or directory, instead of a registry."
+    ),
+    level: str | None = option("--level LEVEL", "Level for --against, instead of BACKWARD."),
     output_format: OutputFormat = Format.TABLE,
     registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
@@ -168,42 +183,174 @@ def check(
     The command registers nothing. It names each incompatibility, and exits with 1 if there is one.
 
     \b
-    kcluster schema check orders-value.avsc
+    kcluster schema check orders-value.avsc --existing
     kcluster schema check schemas/ --registry https://registry.example.com
+    kcluster schema check schemas/ --against released/schemas/ --level FULL
     """
-    with login.required_registry(cluster, bootstrap, registry) as client:
-        results = list(_files(client, files, subject, kind).check())
+    _ensure_one_file(files, subject)
+    earlier: dict[str, Path] = {}
+    same: dict[str, dict[str, list[str]]] = {}
+    if against is not None:
+        level = _level("BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"])
+        results, earlier = compare(files, against, level, subject, kind, output.note)
+    elif level is not None:
+        why = "a registry applies the level of each subject"
+        raise UsageError("--level needs --against", why, "kcluster schema config", EXIT_USAGE)
+    else:
+        with login.required_registry(cluster, bootstrap, registry) as client:
+            found = CheckedFiles(client, files, subject, kind)
+            for note in found.notes:
+                output.note(note)
+            results = list(found.check())
+            same = {
+                each.subject: found.same_types(each.subject) for each in results if each.is_first
+            }
+    for each in results:
+        if existing and each.is_first:
+            each.incompatibilities.append("The subject does not exist, and --existing needs it.")
+    subjects = {each.subject for each in results}
+    only_old = [printable(str(path)) for name, path in earlier.items() if name not in subjects]
     is_compatible = not any(each.incompatibilities for each in results)
     if output_format is Format.JSON:
-        rows = [{**each._asdict(), "path": printable(str(each.path))} for each in results]
-        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows})
+        rows = [
+            each._asdict()
+            | {"path": printable(str(each.path)), "same_types": same.get(each.subject, {})}
+            for each in results
+        ]
+        more = {} if against is None else {"only_old": only_old}
+        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows, **more})
     else:
         for each in results:
-            for line in _verdict(each):
+            for line in _verdict(each, earlier, same.get(each.subject, {})):
                 output.data(line)
+        for path in only_old:
+            output.data(f"! {path} has no new file, and was not compared")
     if not is_compatible:
         raise typer.Exit(1)
 
 
-def _verdict(result: Checked) -> Iterator[str]:
-    if result.incompatibilities:
-        yield f"✗ {result.path} is not compatible with {result.subject}"
-        yield from (f"  {why}" for why in result.incompatibilities)
-    elif result.is_first:
-        yield f"✓ {result.path} would be the first version of {result.subject}"
-    elif result.version is not None:
-        yield f"✓ {result.path} is version {result.version} of {result.subject}"
+@app.command()
+def delete(
+    subject: str = argument("SUBJECT", "Subject, such as orders-value."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    version: int | None = option("--version N", "Delete this version, not all of them.", min=1),
+    permanent: bool = flag("--permanent", "Also remove the ids, which readers of records need."),
+    if_exists: IfExists = False,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Delete a subject, or one of its versions.
+
+    Without --permanent, the deletion is soft: records with these schemas can still be read.
+
+    \b
+    kcluster schema delete orders-value --version 2
+    kcluster schema delete orders-value --permanent
+    """
+    _ensure_named(subject)
+    name = f"subject {subject}" if version is None else f"version {version} of {subject}"
+    versions: list[int] = []
+    with login.required_registry(cluster, bootstrap, registry) as client:
+        for is_permanent in (False, True) if permanent else (False,):
+            try:
+                versions = client.delete(subject, version, permanent=is_permanent)
+                output.tick(f"{name} {'permanently deleted' if is_permanent else 'soft-deleted'}")
+            except Refused as refusal:
+                if refusal.code not in MISSING:
+                    raise
+                if is_permanent != permanent:
+                    continue  # It may be soft-deleted already.
+                if if_exists:
+                    output.note(f"there is no {name}")
+                    break
+                if refusal.code in SOFT_DELETED:
+                    what, why = f"{name} is soft-deleted already", "--permanent also removes ids"
+                    raise UsageError(what, why, "kcluster schema ls", EXIT_UNKNOWN) from None
+                find_version(client, subject, version)  # Its error names what exists.
+                raise
+    if output_format is Format.JSON:
+        fields = {"subject": subject, "versions": versions, "is_permanent": permanent}
+        output.json({"schema": 1, **fields})
+
+
+@app.command()
+def config(
+    subject: str | None = argument("[SUBJECT]", "Subject; without it, the registry.", default=None),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    level: str | None = option("--level LEVEL", f"Set the level: {', '.join(LEVELS)}."),
+    reset: bool = flag("--reset", "Remove the settings, so that the registry's or defaults apply."),
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Show the level of compatibility, or change it.
+
+    The level of the registry applies to each subject that has no level of its own.
+
+    \b
+    kcluster schema config
+    kcluster schema config orders-value --level FULL
+    """
+    _ensure_named(subject)
+    level = None if level is None else _level(level, LEVELS)
+    if level and reset:
+        why = "one sets the level, and the other removes it"
+        raise UsageError("--level cannot be used with --reset", why, "", EXIT_USAGE)
+    with login.required_registry(cluster, bootstrap, registry) as client:
+        if subject and level and subject not in client.subjects():
+            output.note(f"there is no subject {subject} yet; its versions will have this level")
+        elif subject and not level and not client.has_own_level(subject):
+            find_version(client, subject)  # A mistyped subject would show the registry's level.
+        if level or reset:
+            client.set_level(subject, level)
+            output.tick(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
+        source = "subject" if subject and client.has_own_level(subject) else "registry"
+        level = client.level(subject)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "subject": subject, "compatibility": level, "source": source})
     else:
-        yield f"✓ {result.path} is compatible with {result.subject}"
+        output.table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [[subject, level, source]])
 
 
-def _files(
-    client: RegistryClient, paths: list[Path], subject: str | None, kind: SchemaType | None
-) -> SchemaFiles:
+def _ensure_named(subject: str | None) -> None:
+    """An unset variable of a script must not turn a request into one for the whole registry."""
+    if subject is not None and not subject.strip():
+        why = "a subject has a name, such as orders-value"
+        raise UsageError("the subject is empty", why, "kcluster schema ls", EXIT_USAGE)
+
+
+def _level(text: str, levels: Sequence[str]) -> str:
+    if (level := text.upper().replace("-", "_")) not in levels:
+        why = f"it has to be one of {', '.join(levels)}"
+        raise UsageError(f"--level {text!r} cannot be used", why, "--level BACKWARD", EXIT_USAGE)
+    return level
+
+
+def _verdict(
+    result: Checked, earlier: dict[str, Path], same_types: dict[str, list[str]]
+) -> Iterator[str]:
+    other = earlier.get(result.subject, result.subject)
+    if result.incompatibilities:
+        yield f"✗ {result.path} is not compatible with {other}"
+        yield from (f"  {why}" for why in result.incompatibilities)
+    elif result.is_first and earlier:
+        yield f"! {result.path} has no old file, and was not compared"
+    elif result.is_first:
+        yield f"{'!' if same_types else '✓'} {result.path} would be the first version of {other}"
+    elif result.version is not None:
+        yield f"✓ {result.path} is version {result.version} of {other}"
+    else:
+        yield f"✓ {result.path} is compatible with {other}"
+    for subject, names in same_types.items():
+        hint = f"--subject {quoted(subject)} compares the file with it"
+        yield f"  The subject {subject} also has {', '.join(names)}; {hint}."
+
+
+def _ensure_one_file(paths: list[Path], subject: str | None) -> None:
     if subject is not None and (not subject or len(paths) > 1 or paths[0].is_dir()):
         why = "it needs a name, and exactly one file"
         raise UsageError("--subject cannot be used here", why, "", EXIT_USAGE)
-    return SchemaFiles(client, paths, subject, kind)
 
 
 def _fields(entry: Entry) -> dict[str, Any]:
