@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from operator import attrgetter, methodcaller
 from typing import Final
 
 from msgspec import DecodeError, json
@@ -18,10 +19,14 @@ from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.records import Config, Entry, Version, entry_of
 from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
-from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType, violations
+from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
 
 NOT_GIVEN: Final = -1
 """The id or the version number of a candidate whose request has none."""
+
+_CANONICAL: Final = attrgetter("text")
+_NORMALIZED: Final = methodcaller("normalized")
+_IDENTITY: Final = methodcaller("identity")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +40,7 @@ class Candidate:
     is_normalized: bool
     sorted_text: str
     """The text as karapace stores it, which has lost the order of the keys of JSON."""
+    identity: str
 
     def ensure_flawless(self) -> None:
         """A schema with a flaw can only be imported, and be found where it is stored already."""
@@ -51,31 +57,59 @@ def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candida
     if len({each.name for each in references}) < len(set(references)):
         raise InvalidSchema("two of its references have the same name")
     given = replace(given, references=tuple(references) or None)
-    schema = subjects.parsed.new(given)
+    schema = subjects.parsed.of(given)
     normalize = normalize or bool(subjects.config(given.subject).normalize)
-    text = schema.normalized() if normalize else schema.text
+    text = subjects.parsed.text(given, _NORMALIZED if normalize else _CANONICAL)
     try:
         sorted_text = json.encode(json.decode(given.schema), order="sorted").decode()
     except DecodeError:
         sorted_text = text
-    return Candidate(given, schema, text, normalize, sorted_text)
+    identity = subjects.parsed.text(given, _IDENTITY)
+    return Candidate(given, schema, text, normalize, sorted_text, identity)
+
+
+def _has_same_references(new: Candidate, stored: Version) -> bool:
+    order = frozenset if new.is_normalized else tuple
+    return order(stored.references or ()) == order(new.given.references or ())
 
 
 def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
-    order = frozenset if new.is_normalized else tuple
+    """Whether a version has the text of this schema, perhaps in the form of another registry."""
+    form = _NORMALIZED if new.is_normalized else _CANONICAL
     return (
         stored.type == new.given.type
-        and order(stored.references or ()) == order(new.given.references or ())
+        and _has_same_references(new, stored)
         and (
-            stored.schema == new.sorted_text
-            or subjects.parsed.has_text(stored, new.text, normalize=new.is_normalized)
+            stored.schema in (new.text, new.sorted_text)
+            or subjects.parsed.has_text(stored, form, new.text)
         )
     )
 
 
-def find(subjects: Subjects, new: Candidate, versions: Sequence[Version]) -> Version | None:
-    """The newest of these versions that has this schema."""
-    return next((each for each in reversed(versions) if is_same(subjects, new, each)), None)
+def _is_equivalent(subjects: Subjects, new: Candidate, stored: Version) -> bool:
+    """A schema without references may have their types written out (`ParsedSchema.canLookup`)."""
+    return (
+        stored.type == new.given.type
+        and (not new.given.references or _has_same_references(new, stored))
+        and subjects.parsed.has_text(stored, _IDENTITY, new.identity)
+    )
+
+
+def find(
+    subjects: Subjects, new: Candidate, versions: Sequence[Version], *, by_text: bool = False
+) -> Version | None:
+    """The newest of these versions that has the text of this schema. Without one, and unless
+    `by_text` is set, the newest that is equivalent. So equivalent versions keep their own ids."""
+    newest_first = versions[::-1]
+    for each in newest_first:
+        if each.schema in (new.text, new.sorted_text) and is_same(subjects, new, each):
+            return each
+    equivalent = [each for each in newest_first if _is_equivalent(subjects, new, each)]
+    # Only normalizing can give the same text to schemas that are not equivalent.
+    for each in newest_first if new.is_normalized else equivalent:
+        if is_same(subjects, new, each):
+            return each
+    return equivalent[0] if equivalent and not by_text else None
 
 
 def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None:
@@ -97,10 +131,10 @@ def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Vers
         if each.type != new.given.type:
             return [f"The new schema has the type {new.given.type}, and {name} has {each.type}."]
         try:
-            old = subjects.parsed.of(each)
+            reasons = subjects.parsed.violations(level, new.given, each)
         except InvalidSchema as error:
             return [f"The stored {name} cannot be compared, because it is invalid: {error}"]
-        if reasons := violations(level, new.schema, old, each.version):
+        if reasons:
             return reasons
     return []
 
@@ -121,7 +155,7 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
     if known := find_verbatim(given, fitting):
         return [], known
     new = candidate(subjects, given, normalize=normalize)
-    if known := find(subjects, new, fitting):
+    if known := find(subjects, new, fitting, by_text=given.id != NOT_GIVEN):
         return [], known
     _ensure_writable(subjects, subject)
     number = versions[-1].version + 1 if versions else 1
@@ -132,7 +166,9 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
     else:
         _ensure_follows(subjects, new, live, number)
         added = replace(new.given, version=number, schema=new.text)
-        if same := find(subjects, new, versions) or _in_any_subject(subjects, new):
+        if not new.is_normalized:
+            subjects.parsed.keep(added, new.schema)
+        if same := find(subjects, new, versions, by_text=True) or _in_any_subject(subjects, new):
             # An id has one text under all subjects.
             added = replace(same, subject=subject, version=number, deleted=False)
         else:

@@ -1,13 +1,19 @@
-"""Parses schemas with their references when a request needs them, and keeps the latest ones."""
+"""Parses and compares schemas when a request needs them, and keeps the latest results.
+
+This work can take seconds, so the methods release the lock of the registry's state for it.
+A result is kept under a hash of the texts that it was made of, so no later change can outdate it.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import threading
 from collections.abc import Callable
-from typing import Final
+from contextlib import AbstractContextManager
+from typing import Final, Generic, TypeVar
 
 from kcluster.registry.records import Place, Reference, Version
-from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
+from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse, violations
 
 REFERENCES_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 8 << 20
@@ -20,71 +26,129 @@ to, because it keeps their parsed schemas in memory."""
 ENTRY_BYTES: Final = 1000
 """What each schema in the cache counts in addition to its text."""
 
+DIGESTS_MAX: Final = 50_000
+"""How many hashes of the forms of schemas are kept. They outlast the parsed schemas."""
+
+PARSERS_MAX: Final = 4
+"""How many schemas are parsed at a time. Each may need a process of protoc."""
+
+Form = Callable[[Schema], str]
+Unlocked = Callable[[], AbstractContextManager[object]]
+"""Releases the lock of the registry's state, which the caller holds, for the time of a block."""
+
+V = TypeVar("V")
+
+
+class _Latest(Generic[V]):
+    """The values that were used last, up to a sum of their sizes. Threads can share it."""
+
+    def __init__(self, size_max: int) -> None:
+        self._values: dict[object, tuple[V, int]] = {}
+        self._free = size_max
+        self._lock = threading.Lock()
+
+    def get(self, key: object) -> V | None:
+        with self._lock:
+            if key not in self._values:
+                return None
+            value, _ = self._values[key] = self._values.pop(key)
+            return value
+
+    def put(self, key: object, value: V, size: int = 1) -> None:
+        with self._lock:
+            if key not in self._values:
+                while self._values and self._free < size:
+                    _, freed = self._values.pop(next(iter(self._values)))
+                    self._free += freed
+                self._values[key] = value, size
+                self._free -= size
+
 
 class ParsedSchemas:
-    def __init__(self, version_at: Callable[[Place], Version | None]) -> None:
-        self._version_at = version_at
-        self._cache: dict[Place, tuple[Schema, int]] = {}
-        """Schemas with their sizes. The one that was used last comes last."""
-        self._cached_bytes = 0
-        self._digests: dict[tuple[Place, bool], bytes] = {}
-        """Hashes of the canonical and the normalized text of versions that were compared."""
+    """Each method raises InvalidSchema, or UsageError as `parse` does. A version need not be
+    stored, and its schema may have a flaw."""
 
-    def forget(self) -> None:
-        """A version was removed or replaced, and any schema may have referred to it."""
-        self._cache.clear()
-        self._digests.clear()
-        self._cached_bytes = 0
+    def __init__(self, version_at: Callable[[Place], Version | None], unlocked: Unlocked) -> None:
+        self._version_at, self._unlocked = version_at, unlocked
+        self._schemas = _Latest[Schema](CACHE_BYTES_MAX)
+        self._reasons = _Latest[list[str]](CACHE_BYTES_MAX)
+        self._digests = _Latest[bytes](DIGESTS_MAX)
+        self._parsers = [threading.Lock() for _ in range(PARSERS_MAX)]
+        """The hash of a schema chooses its lock, so simultaneous requests parse it only once."""
+        self._comparing = threading.Lock()
 
     def of(self, version: Version) -> Schema:
-        """The schema of a stored version. Raises InvalidSchema, or UsageError as `parse` does."""
-        schema, size = self._cache.get(version.place) or self._with_references(version)
-        self._keep(version.place, schema, size)
-        return schema
+        needed = self._referenced(version)
+        with self._unlocked():
+            return self._parsed(version, needed)
 
-    def new(self, candidate: Version) -> Schema:
-        """The schema of a version that is not stored. It may have a flaw. Raises as `of` does."""
-        schema, _ = self._with_references(candidate)
-        return schema
+    def text(self, version: Version, form: Form) -> str:
+        schema = self.of(version)
+        with self._unlocked():
+            return form(schema)
 
-    def has_text(self, version: Version, text: str, *, normalize: bool) -> bool:
-        """Whether a stored version has this canonical or normalized text. Another registry may have
-        stored it in another form. One that cannot be parsed only has the text that is stored."""
-        if version.schema == text:
-            return True
-        key = version.place, normalize
-        if key not in self._digests:
-            try:
-                schema = self.of(version)
-            except InvalidSchema:
-                return False
-            self._digests[key] = _digest(schema.normalized() if normalize else schema.text)
-        return self._digests[key] == _digest(text)
+    def has_text(self, version: Version, form: Form, text: str) -> bool:
+        """Whether this form of a version is this text. False if the version cannot be parsed."""
+        try:
+            needed = self._referenced(version)
+            with self._unlocked():
+                key = _key(version, _keys(needed)), form
+                if (digest := self._digests.get(key)) is None:
+                    digest = _digest(form(self._parsed(version, needed)))
+                    self._digests.put(key, digest)
+                return digest == _digest(text)
+        except InvalidSchema:
+            return False
 
-    def _with_references(self, root: Version) -> tuple[Schema, int]:
+    def violations(self, level: str, new: Version, old: Version) -> list[str]:
+        """The reasons why a level does not let `new` follow `old`, which has the same type."""
+        pair = [(each, self._referenced(each)) for each in (new, old)]
+        with self._unlocked():
+            key = level, old.version, *(_key(each, _keys(needed)) for each, needed in pair)
+            if (reasons := self._reasons.get(key)) is None:
+                ours, theirs = (self._parsed(each, needed) for each, needed in pair)
+                with self._comparing:
+                    reasons = violations(level, ours, theirs, old.version)
+                self._reasons.put(key, reasons, ENTRY_BYTES + sum(map(len, reasons)))
+            return reasons
+
+    def _parsed(self, root: Version, needed: list[Version]) -> Schema:
+        keys = _keys(needed)
         parsed: dict[Place, Schema] = {}
         sizes: dict[Place, int] = {}
 
-        def parse_one(version: Version) -> Schema:
+        def parse_one(version: Version, size: int) -> Schema:
             if version.type not in SchemaType.__members__:
                 known = ", ".join(SchemaType)
                 raise InvalidSchema(f"the schema type '{version.type}' is none of {known}")
+            key = _key(version, keys)
+            if schema := self._schemas.get(key):
+                return schema
             direct = {each.name: parsed[_place(each)] for each in version.references or ()}
-            return parse(SchemaType(version.type), version.schema, direct, is_stored=True)
+            with self._parsers[key[0] % PARSERS_MAX]:
+                schema = self._schemas.get(key) or parse(
+                    SchemaType(version.type), version.schema, direct, is_stored=True
+                )
+                self._schemas.put(key, schema, size)
+            return schema
 
         total = 0
-        for each in self._referenced(root):
+        for each in needed:
             total += len(each.schema) + ENTRY_BYTES
             # The sum counts shared references twice; `total` is another upper bound.
             below = sum(sizes[_place(one)] for one in each.references or ())
             sizes[each.place] = min(total, len(each.schema) + ENTRY_BYTES + below)
             try:
-                schema, _ = self._cache.get(each.place) or (parse_one(each), 0)
+                parsed[each.place] = parse_one(each, sizes[each.place])
             except InvalidSchema as error:
                 raise InvalidSchema(f"it refers to {_named(each.place)}: {error}") from None
-            parsed[each.place] = schema
-            self._keep(each.place, schema, sizes[each.place])
-        return parse_one(root), total + len(root.schema) + ENTRY_BYTES
+        return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
+
+    def keep(self, version: Version, schema: Schema) -> None:
+        """Keep a schema for a version that has its canonical text, which then needs no parsing."""
+        needed = self._referenced(version)
+        size = sum(len(each.schema) + ENTRY_BYTES for each in (*needed, version))
+        self._schemas.put(_key(version, _keys(needed)), schema, size)
 
     def _referenced(self, root: Version) -> list[Version]:
         """All versions that `root` needs, each after those that it needs itself."""
@@ -117,16 +181,19 @@ class ParsedSchemas:
             raise InvalidSchema(f"its references have more than {REFERENCED_BYTES_MAX:,} bytes")
         return found
 
-    def _keep(self, place: Place, schema: Schema, size: int) -> None:
-        self._drop(place)
-        while self._cache and self._cached_bytes + size > CACHE_BYTES_MAX:
-            self._drop(next(iter(self._cache)))
-        self._cache[place] = schema, size
-        self._cached_bytes += size
 
-    def _drop(self, place: Place) -> None:
-        _, size = self._cache.pop(place, (None, 0))
-        self._cached_bytes -= size
+def _keys(versions: list[Version]) -> dict[Place, bytes]:
+    """The keys of versions, each of which comes after those that it refers to."""
+    keys: dict[Place, bytes] = {}
+    for each in versions:
+        keys[each.place] = _key(each, keys)
+    return keys
+
+
+def _key(version: Version, keys: dict[Place, bytes]) -> bytes:
+    """A hash of all that the schema of a version is made of. `keys` has its references."""
+    references = [(each.name, keys[_place(each)]) for each in version.references or ()]
+    return _digest(f"{version.type!r} {references} {version.schema}")
 
 
 def _place(reference: Reference) -> Place:

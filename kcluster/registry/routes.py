@@ -107,7 +107,7 @@ _route("GET", Needs.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
 
 def _text(subjects: Subjects, request: Request, version: Version) -> str:
     if request.query.get("format") == "serialized" and version.type == SchemaType.PROTOBUF:
-        return subjects.parsed.of(version).serialized()
+        return subjects.parsed.text(version, lambda schema: schema.serialized())
     return version.schema
 
 
@@ -153,8 +153,8 @@ def _text_by_id(subjects: Subjects, request: Request) -> object:
 
 @_route("GET", Needs.KNOWN, "/schemas/guids/{guid}")
 def _schema_by_guid(subjects: Subjects, request: Request) -> object:
-    if found := next(subjects.with_guid(request.named["guid"].lower()), None):
-        return _schema_fields(subjects, request, found)
+    if found := subjects.with_guid(request.named["guid"].lower()):
+        return _schema_fields(subjects, request, found[0])
     raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
 

@@ -1,9 +1,11 @@
 """Keeps `Subjects` equal to what `_schemas` holds, for any number of threads.
 
     read:   catch up with the topic, answer
-    write:  catch up, decide, append, read the records back, answer
+    write:  catch up, decide; then, one write at a time:
+            catch up, decide again, append, read the records back, answer
 
 The store catches up for each request, so that a request sees what happened to the topic before it.
+The first decision of a write parses and compares schemas, and the second one finds the results.
 """
 
 from __future__ import annotations
@@ -50,7 +52,7 @@ class Store:
         self._connect, self._timeout_ms = connect, timeout_ms
         self._admin: Admin | None = None
         self._topic = SchemasTopic()
-        self._subjects, self._position = Subjects(), Position()
+        self._subjects, self._position = Subjects(self._unlocked), Position()
         self._is_cut_off = False
         """Whether the last attempt to catch up has failed."""
         self._is_whole = False
@@ -63,19 +65,14 @@ class Store:
         self._writing = threading.Lock()
         self._reading = threading.Lock()
         self._state = threading.Lock()
-        """Guards `_subjects` and `_position`. No thread waits for a broker while it holds it."""
+        """Guards `_subjects` and `_position`. No thread waits for a broker, or parses or compares
+        schemas, while it holds it."""
 
     def answer(self, needs: Needs, decide: Decide) -> object:
         """Raises RegistryError."""
         deadline = Deadline(self._timeout_ms)
         if needs is Needs.NOTHING:
             return decide(Subjects()).answer
-        if needs is Needs.WRITE:
-            with _holding(self._writing, deadline):
-                try:
-                    return self._write(decide, deadline)
-                finally:
-                    self._read_back = None
         if needs is Needs.KNOWN:
             try:
                 wait_ms = KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS
@@ -89,18 +86,41 @@ class Store:
         else:
             self._catch_up(deadline)
         with self._state:
-            return decide(self._subjects).answer
+            at = self._position
+            try:
+                if not (decision := decide(self._subjects)).entries:
+                    return decision.answer
+            except RegistryError:
+                # A refusal may rest on a version number that another write has taken meanwhile.
+                if needs is not Needs.WRITE or at == self._position:
+                    raise
+        deadline = Deadline(self._timeout_ms)  # the decision has not waited for a broker
+        with _holding(self._writing, deadline):
+            try:
+                return self._write(decide, deadline)
+            finally:
+                self._read_back = None
 
     def close(self) -> None:
         admin, self._admin = self._admin, None
         if admin is not None:
             admin.close()
 
+    @contextlib.contextmanager
+    def _unlocked(self) -> Iterator[None]:
+        self._state.release()
+        try:
+            yield
+        finally:
+            self._state.acquire()
+
     def _write(self, decide: Decide, deadline: Deadline) -> object:
         while True:
             self._catch_up(deadline)
             with self._state:
-                decision, at = decide(self._subjects), self._position
+                at, decision = self._position, decide(self._subjects)
+                if at != self._position:
+                    continue  # records have arrived while the lock was released
                 self._read_back = {}
             if not decision.entries:
                 return decision.answer
@@ -136,7 +156,7 @@ class Store:
         with self._state:
             read_back = self._read_back
             if read.starts_again:
-                self._subjects, self._is_whole = Subjects(), False
+                self._subjects, self._is_whole = Subjects(self._unlocked), False
             for each in read.records:
                 if why := self._subjects.replay(each.offset, each.key, each.value):
                     damage.append(f"the record at offset {each.offset}: {why}")

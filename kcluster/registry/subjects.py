@@ -6,7 +6,8 @@ records to write. Replaying parses no schema, so its cost does not depend on the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import contextlib
+from collections.abc import Iterable
 from typing import Final, TypeVar
 
 import msgspec
@@ -14,7 +15,7 @@ from msgspec.json import decode
 
 from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
-from kcluster.registry.parsed import ParsedSchemas
+from kcluster.registry.parsed import ParsedSchemas, Unlocked
 from kcluster.registry.records import Config, Entry, Place, Version
 
 LATEST: Final = -1
@@ -33,7 +34,7 @@ V = TypeVar("V")
 
 
 class Subjects:
-    def __init__(self) -> None:
+    def __init__(self, unlocked: Unlocked = contextlib.nullcontext) -> None:
         self.highest_id = 0
         """The highest id that any record has had, also one that was deleted for good."""
         self.saved_highest_id = 0
@@ -41,7 +42,8 @@ class Subjects:
         self.configs: dict[str | None, Config] = {}
         self.modes: dict[str | None, str] = {}
         """`configs` and `modes` have subjects as keys. None stands for the whole registry."""
-        self.parsed = ParsedSchemas(self.at)
+        self.parsed = ParsedSchemas(self.at, unlocked)
+        """Other threads can replay records while a method of `parsed` runs."""
         self._subjects: dict[str, dict[int, Version]] = {}
         self._by_id: dict[int, dict[Place, None]] = {}
         self._by_guid: dict[str, dict[Place, None]] = {}
@@ -139,7 +141,6 @@ class Subjects:
         _discard(self._by_guid, old.global_id(), place)
         for each in old.references or ():
             _discard(self._referrers, (each.subject, each.version), place)
-        self.parsed.forget()
 
     # --- questions
 
@@ -180,8 +181,8 @@ class Subjects:
         """Any version with this id, also a soft-deleted one."""
         return next(map(self.at, self._by_id.get(schema_id, ())), None)
 
-    def with_guid(self, guid: str) -> Iterator[Version]:
-        return filter(None, map(self.at, self._by_guid.get(guid, ())))
+    def with_guid(self, guid: str) -> list[Version]:
+        return list(filter(None, map(self.at, self._by_guid.get(guid, ()))))
 
     def users_of(self, schema_id: int, *, deleted: bool) -> list[Version]:
         return self._all_at(self._by_id.get(schema_id, ()), deleted)

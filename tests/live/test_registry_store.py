@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -15,6 +16,7 @@ from kcluster.client import Admin, Producer
 from kcluster.client.connect import Target
 from kcluster.client_core import operations
 from kcluster.errors import ErrorCode
+from kcluster.registry import parsed
 from kcluster.registry.records import Version, entry_of
 from kcluster.registry.store import STORE_MS, Store
 from kcluster.registry.topic import PARTITION, TOPIC, Position, SchemasTopic
@@ -67,6 +69,28 @@ def test_the_first_write_creates_the_topic(one: Ask, admin: Admin) -> None:
     assert wanted.items() <= configs_of(admin).items()
     largest = {"schemaType": "JSON", "schema": '{"title":"' + "\\\\" * 500_000 + '"}'}
     assert one("POST /subjects/large/versions", largest) == {"id": 2}
+
+
+def test_other_requests_do_not_wait_for_a_comparison(
+    one: Ask, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    def slow(*_: object) -> list[str]:
+        has_begun.set()
+        assert may_end.wait(10)
+        return []
+
+    register(one, "A")
+    monkeypatch.setattr(parsed, "violations", slow)
+    with ThreadPoolExecutor(1) as pool:
+        second = pool.submit(one, "POST /subjects/A/versions", record("b", name="A"))
+        assert has_begun.wait(10)
+        assert one("GET /subjects/A/versions") == [1]
+        assert one("POST /subjects/A", record(name="A"))["id"] == 1
+        assert register(one, "B") == {"id": 2}
+        may_end.set()
+        assert second.result() == {"id": 3}
 
 
 def test_the_next_request_sees_what_happened_to_the_topic(

@@ -1,0 +1,68 @@
+"""Which stored version a request finds, and how often the registry parses for that."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from kcluster.registry import parsed
+from kcluster.registry.records import Version, entry_of
+from kcluster.schemas.schema import Schema, parse
+from tests.registry.in_memory import InMemory, record, refers
+
+INNER = json.loads(record("x", name="Inner")["schema"])
+REFERRING = record("a:Inner", references=refers("Inner"))
+WRITTEN_OUT = {"schema": REFERRING["schema"].replace('"Inner"', json.dumps(INNER))}
+XY, YX = '{"type":"int","x":1,"y":2}', '{"type":"int","y":2,"x":1}'
+
+
+def test_a_schema_with_its_references_written_out_is_the_same_version() -> None:
+    ask = InMemory()
+    ask("POST /subjects/Inner/versions", record("x", name="Inner"))
+    assert ask("POST /subjects/s/versions", REFERRING) == {"id": 2}
+    assert ask("POST /subjects/s", WRITTEN_OUT)["id"] == 2
+    assert ask("POST /subjects/s/versions", WRITTEN_OUT) == {"id": 2}
+    assert ask("GET /subjects/s/versions") == [1]
+    # The other way round, Confluent's registry stores a new version.
+    assert ask("POST /subjects/t/versions", WRITTEN_OUT) == {"id": 3}
+    assert ask("POST /subjects/t", REFERRING) == 40403
+
+
+def test_the_order_of_attributes_makes_no_new_version() -> None:
+    ask = InMemory()
+    assert [ask("POST /subjects/s/versions", {"schema": x}) for x in (YX, XY)] == [{"id": 1}] * 2
+
+
+def test_equivalent_versions_of_an_earlier_release_keep_their_ids() -> None:
+    texts = {1: YX, 2: XY}
+    ask = InMemory(entry_of(Version(subject="s", version=n, id=n, schema=texts[n])) for n in texts)
+    for number, text in texts.items():
+        assert ask("POST /subjects/s/versions", {"schema": f" {text}"}) == {"id": number}
+
+
+def test_an_import_keeps_the_ids_and_texts_of_equivalent_schemas() -> None:
+    ask = InMemory()
+    ask("PUT /mode", {"mode": "IMPORT"})
+    assert ask("POST /subjects/s/versions", {"schema": XY, "id": 7}) == {"id": 7}
+    assert ask("POST /subjects/s/versions", {"schema": YX, "id": 7}) == 42205
+    assert ask("POST /subjects/s/versions", {"schema": YX, "id": 8}) == {"id": 8}
+    assert [ask(f"GET /schemas/ids/{id}")["schema"] for id in (7, 8)] == [XY, YX]
+
+
+def test_no_text_is_parsed_twice(monkeypatch: pytest.MonkeyPatch) -> None:
+    texts = []
+
+    def counted(*given: Any, **named: Any) -> Schema:
+        texts.append(given[1])
+        return parse(*given, **named)
+
+    monkeypatch.setattr(parsed, "parse", counted)
+    ask, bodies = InMemory(), [record("a"), record("a", "b?"), record("a", "c?")]
+    for body in bodies:
+        assert ask("POST /compatibility/subjects/s/versions", body) == {"is_compatible": True}
+        assert ask("POST /subjects/s/versions", body) == ask("POST /subjects/t/versions", body)
+        ask("DELETE /subjects/t")
+        ask("DELETE /subjects/t?permanent=true")
+    assert texts == [each["schema"] for each in bodies]
