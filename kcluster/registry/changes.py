@@ -175,7 +175,13 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
             added = replace(added, id=subjects.highest_id + 1)
     if max(added.id, added.version) > r.NUMBER_MAX:
         raise _forbidden(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
-    return [*_saved_id(subjects, added.id), entry_of(added)], added
+    entries = [*_saved_id(subjects, added.id), entry_of(added)]
+    # The new version replaces the soft-deleted ones with its id (`KafkaSchemaRegistry.register`).
+    for each in versions:
+        is_replaced = each.deleted and each.id == added.id and each.version < added.version
+        if is_replaced and not subjects.referrers(each, deleted=True):
+            entries += subjects.tombstones("SCHEMA", subject, each.version)
+    return entries, added
 
 
 def _in_any_subject(subjects: Subjects, new: Candidate) -> Version | None:

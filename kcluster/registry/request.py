@@ -24,6 +24,12 @@ SUBJECT_CHARACTERS_MAX: Final = 1000
 CONTEXTS: Final = "contexts: all subjects share one set of ids"
 RULES: Final = "rules (ruleSet), such as those for migration and encryption"
 
+_NOT_FOLLOWED: Final = (
+    "aliases", "associationType", "deletedAsNegative", "findTags", "lifecycle", "recursive",
+    "referenceFormat", "resourceType", "ruleType",
+)  # fmt: skip
+"""The parameters in `rest/resources` of Confluent's registry that have no effect here."""
+
 T = TypeVar("T")
 
 
@@ -76,6 +82,16 @@ class Request:
 
     def flag(self, name: str) -> bool:
         return self.query.get(name, "").lower() == "true"
+
+    def not_followed(self) -> list[str]:
+        """The parameters of Confluent's registry that this request sets in vain. The result comes
+        from a fixed set of texts."""
+        names = [name for name in _NOT_FOLLOWED if self.query.get(name, "false").lower() != "false"]
+        if self.flag("force") and self.segments[0] == "subjects":
+            names.append("force")
+        if (form := self.query.get("format", "").lower()) in ("ignore_extensions", "logical"):
+            names.append(f"format={form}")
+        return names
 
     def page(self, items: list[T]) -> list[T]:
         """The part of a list that `offset` and `limit` select. A limit below 1 is none."""

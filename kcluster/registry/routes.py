@@ -108,6 +108,8 @@ _route("GET", Needs.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
 def _text(subjects: Subjects, request: Request, version: Version) -> str:
     if request.query.get("format") == "serialized" and version.type == SchemaType.PROTOBUF:
         return subjects.parsed.text(version, lambda schema: schema.serialized())
+    if request.query.get("format") == "resolved" and version.type == SchemaType.AVRO:
+        return subjects.parsed.text(version, lambda schema: schema.resolved())
     return version.schema
 
 
@@ -243,8 +245,6 @@ def _register(subjects: Subjects, request: Request) -> object:
     entries, version = changes.register(subjects, request.schema(), normalize=normalize)
     if not request.takes_new_fields:
         return Decision(entries, {"id": version.id})
-    # The version is not stored yet, so the cache of parsed schemas must not get it.
-    request.query.pop("format", None)
     return Decision(entries, _version_fields(subjects, request, version))
 
 
@@ -273,7 +273,12 @@ def _compatibility(subjects: Subjects, request: Request) -> object:
         earlier = earlier[-1:] if number == LATEST else [e for e in earlier if e.version == number]
         if not earlier and number != LATEST:
             raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
-    reasons = changes.incompatibilities(subjects, _candidate(subjects, request), earlier)
+    try:
+        reasons = changes.incompatibilities(subjects, _candidate(subjects, request), earlier)
+    except InvalidSchema as error:
+        if not request.flag("verbose"):
+            raise
+        reasons = [f"Invalid schema: {error}"]
     messages = {"messages": reasons} if request.flag("verbose") else {}
     return {"is_compatible": not reasons} | messages
 

@@ -95,6 +95,8 @@ class Server:
     def __init__(self, store: Store, tls: Tls | None, check: Check | None) -> None:
         self.store, self.tls, self.check = store, tls, check
         self.large_bodies = threading.Semaphore(LARGE_BODIES_MAX)
+        self.logged: set[str] = set()
+        """The parameters without effect that the log has named."""
 
     def talk(self, connection: socket.socket) -> None:
         """Answer the requests of a connection until it ends, and close it."""
@@ -209,6 +211,9 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             raise RegistryError(Code.NOT_PERMITTED, message)
         if self._server.check is not None:
             self._server.check(self.headers.get("Authorization"), is_write, self._socket)
+        for name in set(request.not_followed()) - self._server.logged:
+            self._server.logged.add(name)
+            _log.warning("the registry ignores the parameter %s, which a request has set", name)
         answer = self._server.store.answer(
             route.needs, lambda subjects: route.decide(subjects, request)
         )

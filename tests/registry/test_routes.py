@@ -295,3 +295,44 @@ def test_no_id_is_given_out_above_the_highest_that_a_record_can_name(ask: InMemo
     ask("PUT /mode/t", {"mode": "IMPORT"})
     assert ask("POST /subjects/t/versions", record("y", id=NUMBER_MAX)) == {"id": NUMBER_MAX}
     assert ask("POST /subjects/u/versions", record("z")) == 42205
+
+
+def test_the_format_resolved_writes_out_the_types_of_references(ask: InMemory) -> None:
+    body = record("r:R", name="T", references=[{"name": "R", "subject": "s", "version": 1}])
+    answers = [
+        ask("POST /subjects/t/versions?format=resolved", body, is_new=True),
+        ask("POST /subjects/t?format=resolved", body),
+        ask("GET /schemas/ids/3?format=resolved"),
+        ask("GET /subjects/t/versions/1?format=resolved"),
+    ]
+    types = [json.loads(each["schema"])["fields"][0]["type"] for each in answers]
+    assert types == [json.loads(A["schema"])] * 4
+    assert json.loads(ask("GET /schemas/ids/3")["schema"])["fields"][0]["type"] == "R"
+
+
+@pytest.mark.parametrize("path", ["s/versions", "s/versions/latest", "new/versions"])
+def test_a_verbose_check_calls_an_invalid_schema_incompatible(ask: InMemory, path: str) -> None:
+    line, invalid = f"POST /compatibility/subjects/{path}", record("a:Unknown")
+    assert ask(line, invalid) == 42201
+    answer = ask(f"{line}?verbose=true", invalid)
+    assert answer["is_compatible"] is False and "Unknown" in answer["messages"][0]
+
+
+def test_each_reason_of_a_verbose_check_is_a_message(ask: InMemory) -> None:
+    answer = ask("POST /compatibility/subjects/s/versions?verbose=true", record("a", "c", "d"))
+    assert len(answer["messages"]) == 2
+
+
+def test_a_schema_that_is_registered_again_replaces_its_soft_deleted_version(ask: InMemory) -> None:
+    ask("DELETE /subjects/s")
+    assert ask("POST /subjects/s/versions", A) == {"id": 1}
+    for each in (ask, ask.compacted()):
+        assert each("GET /subjects/s/versions?deleted=true") == [2, 3]
+
+
+def test_a_soft_deleted_version_stays_while_a_schema_refers_to_it(ask: InMemory) -> None:
+    body = record("r:R", name="T", references=[{"name": "R", "subject": "s", "version": 1}])
+    assert ask("POST /subjects/t/versions", body) == {"id": 3}
+    assert [ask("DELETE /subjects/t"), ask("DELETE /subjects/s")] == [[1], [1, 2]]
+    assert ask("POST /subjects/s/versions", A) == {"id": 1}
+    assert ask("GET /subjects/s/versions?deleted=true") == [1, 2, 3]

@@ -124,3 +124,11 @@ def test_a_large_body_that_was_refused_or_cut_short_frees_its_place() -> None:
             ours.sendall(REGISTER + b"Content-Length: %d\r\n\r\n" % (size + missing) + b" " * size)
         talking.join()
     assert all(shared.large_bodies.acquire(False) for _ in range(server.LARGE_BODIES_MAX))
+
+
+def test_a_parameter_without_effect_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    sent = b"GET /schemas?ruleType=A&aliases=false&deleted=true&other=1 HTTP/1.1\r\n\r\n"
+    assert talk(sent * 2) == [(200, [])] * 2
+    assert caplog.messages == [
+        "the registry ignores the parameter ruleType, which a request has set"
+    ]
