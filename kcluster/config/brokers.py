@@ -146,6 +146,9 @@ BROKER_SETTINGS: Final = table(
     Definition("sasl.oauthbearer.unsigned.tokens.enable", _B, "false", is_listed=False,
          doc="Whether tokens without a signature are accepted, which anybody can make (kcluster "
          "only)."),
+    Definition("schema.registry.allowed.hosts", _LIST, "", is_listed=False,
+         doc="Further host names under which a browser may use the schema registry on a loopback "
+         "address (kcluster only)."),
     Definition("producer.id.expiration.ms", _I, "86400000", low=1, is_dynamic=True,
          doc="How long a broker keeps the sequence numbers of a producer that writes nothing."),
     Definition("producer.id.expiration.check.interval.ms", _I, "600000", low=1, is_listed=False,

@@ -39,6 +39,7 @@ def run(arguments: ServerArguments) -> int:
     directory = Path(arguments.data_dir).parent
     cluster = read_cluster(directory)
     assert cluster is not None
+    allowed = cluster.options.get("schema.registry.allowed.hosts", "")
     gate = None
     if cluster.security != Security():
         from kcluster.registry.access import Gate  # noqa: PLC0415 - it imports ssl
@@ -58,6 +59,7 @@ def run(arguments: ServerArguments) -> int:
         lambda: Target(cluster=cluster.name),
         tls=gate.tls if gate is not None else None,
         check=gate.check if gate is not None else None,
+        names=[*cluster.hosts, cluster.advertise, *allowed.split(",")],
         on_ready=ready,
     )
 

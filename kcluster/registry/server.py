@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.server
 import io
+import ipaddress
 import logging
 import re
 import selectors
@@ -12,7 +13,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
@@ -24,6 +25,7 @@ from kcluster.registry.request import Request
 from kcluster.registry.routes import Needs, route_of
 from kcluster.registry.store import Store
 from kcluster.schemas.schema import TEXT_BYTES_MAX
+from kcluster.world.host_header import is_own_host
 
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
@@ -55,14 +57,15 @@ def serve(
     *,
     tls: Tls | None = None,
     check: Check | None = None,
+    names: Collection[str] = (),
     on_ready: Callable[[], object] = lambda: None,
 ) -> NoReturn:
     """Answer requests on sockets that listen already.
 
     `connect` returns the cluster that has `_schemas`. `tls` returns the settings for each new
     connection. `check(authorization, is_write, connection)` gets that header of each request, and
-    raises RegistryError to refuse the request."""
-    server = Server(Store(connect), tls, check)
+    raises RegistryError to refuse the request. Browsers may use the host names in `names`."""
+    server = Server(Store(connect), tls, check, names)
     free = threading.Semaphore(CONNECTIONS_MAX)
 
     def talk(connection: socket.socket) -> None:
@@ -92,8 +95,11 @@ def serve(
 class Server:
     """What the connections share."""
 
-    def __init__(self, store: Store, tls: Tls | None, check: Check | None) -> None:
+    def __init__(
+        self, store: Store, tls: Tls | None, check: Check | None, names: Collection[str] = ()
+    ) -> None:
         self.store, self.tls, self.check = store, tls, check
+        self.names = {name.strip().lower() for name in names}
         self.large_bodies = threading.Semaphore(LARGE_BODIES_MAX)
         self.logged: set[str] = set()
         """The parameters without effect that the log has named."""
@@ -198,6 +204,12 @@ class _Connection(http.server.BaseHTTPRequestHandler):
     def _answer(self, body: bytes) -> bytes:
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
+        if self._may_be_rebound():
+            raise RegistryError(
+                Code.NOT_PERMITTED,
+                "A browser cannot use the registry under this host name. Use localhost, or start"
+                " the cluster with -X schema.registry.allowed.hosts=NAME.",
+            )
         takes_new = self.headers.get("Confluent-Accept-Unknown-Properties", "").lower() == "true"
         # confluent-kafka-python sends that header only with a body, and its own version always.
         takes_new |= "Confluent-Client-Version" in self.headers
@@ -218,6 +230,22 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             route.needs, lambda subjects: route.decide(subjects, request)
         )
         return answer if isinstance(answer, bytes) else msgspec.json.encode(answer)
+
+    def _may_be_rebound(self) -> bool:
+        """Whether a browser has sent this request to a loopback address under a foreign name."""
+        headers, host = self.headers, self.headers.get("Host")
+        if host is None or is_own_host(host, self._server.names):
+            return False
+        agent = headers.get("User-Agent", "")
+        # A GET over plain HTTP has neither Origin nor Sec-Fetch-Site, and a page can replace
+        # User-Agent. `fetch` of Node.js also sends Accept-Language, but with Sec-Fetch-Mode.
+        is_browser = (
+            "Origin" in headers
+            or "Sec-Fetch-Site" in headers
+            or (agent.startswith("Mozilla/") and "PowerShell" not in agent)
+            or ("Accept-Language" in headers and "Sec-Fetch-Mode" not in headers)
+        )
+        return is_browser and ipaddress.ip_address(self._socket.getsockname()[0]).is_loopback
 
     def _body(self, held: contextlib.ExitStack) -> bytes:
         """A body above the limit is read to its end too: a client that cannot send all of it

@@ -13,6 +13,7 @@ import pytest
 from kcluster.registry import server
 from kcluster.registry.errors import RegistryError
 from tests.registry.in_memory import InMemory
+from tests.registry.served import listening
 
 BODY = b'{"schema":"\\"int\\""}'
 REGISTER = b"POST /subjects/s/versions HTTP/1.1\r\n"
@@ -132,3 +133,32 @@ def test_a_parameter_without_effect_is_logged_once(caplog: pytest.LogCaptureFixt
     assert caplog.messages == [
         "the registry ignores the parameter ruleType, which a request has set"
     ]
+
+
+BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)", "Accept-Language": "en"}
+
+
+@pytest.mark.parametrize(
+    ("host", "headers", "status"),
+    [
+        ("other.example:8081", BROWSER, 403),
+        ("localhost.other.example", BROWSER, 403),
+        ("other.example", BROWSER | {"User-Agent": "set by the page"}, 403),
+        ("other.example", {"Origin": "http://other.example"}, 403),
+        ("LOCALHOST:8081", BROWSER, 200),
+        ("[::1]:8081", BROWSER, 200),
+        ("registry.test:8081", BROWSER, 200),
+        ("other.example", {"User-Agent": "Java/21"}, 200),
+        ("other.example", {"User-Agent": "Mozilla/5.0 (Linux) PowerShell/7.4"}, 200),
+        ("other.example", {"Accept-Language": "*", "Sec-Fetch-Mode": "cors"}, 200),
+    ],
+)
+def test_only_a_browser_needs_a_known_host_name(
+    host: str, headers: dict[str, str], status: int
+) -> None:
+    with listening(server.Server(InMemory(), None, None, [" Registry.test"]).talk) as port:
+        connection = http.client.HTTPConnection("127.0.0.1", port)
+        connection.request("GET", "/subjects", headers={"Host": host, **headers})
+        with connection.getresponse() as response:
+            connection.close()
+            assert response.status == status
