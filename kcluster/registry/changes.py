@@ -64,7 +64,7 @@ def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candida
         sorted_text = json.encode(json.decode(given.schema), order="sorted").decode()
     except DecodeError:
         sorted_text = text
-    identity = subjects.parsed.text(given, _IDENTITY)
+    identity = subjects.parsed.text(replace(given, schema=text) if normalize else given, _IDENTITY)
     return Candidate(given, schema, text, normalize, sorted_text, identity)
 
 
@@ -88,11 +88,9 @@ def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
 
 def _is_equivalent(subjects: Subjects, new: Candidate, stored: Version) -> bool:
     """A schema without references may have their types written out (`ParsedSchema.canLookup`)."""
-    return (
-        stored.type == new.given.type
-        and (not new.given.references or _has_same_references(new, stored))
-        and subjects.parsed.has_text(stored, _IDENTITY, new.identity)
-    )
+    if new.given.references and not _has_same_references(new, stored):
+        return False
+    return subjects.parsed.has_text(stored, _IDENTITY, new.identity)
 
 
 def find(
@@ -104,6 +102,7 @@ def find(
     for each in newest_first:
         if each.schema in (new.text, new.sorted_text) and is_same(subjects, new, each):
             return each
+    newest_first = subjects.parsed.resembling(replace(new.given, schema=new.text), newest_first)
     equivalent = [each for each in newest_first if _is_equivalent(subjects, new, each)]
     # Only normalizing can give the same text to schemas that are not equivalent.
     for each in newest_first if new.is_normalized else equivalent:

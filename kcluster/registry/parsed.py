@@ -8,12 +8,20 @@ from __future__ import annotations
 
 import hashlib
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import Final, Generic, TypeVar
 
 from kcluster.registry.records import Place, Reference, Version
-from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse, violations
+from kcluster.schemas.schema import (
+    DEPTH_MAX,
+    InvalidSchema,
+    Schema,
+    SchemaType,
+    imported,
+    parse,
+    violations,
+)
 
 REFERENCES_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 8 << 20
@@ -99,6 +107,21 @@ class ParsedSchemas:
                 return digest == _digest(text)
         except InvalidSchema:
             return False
+
+    def resembling(self, new: Version, versions: Sequence[Version]) -> list[Version]:
+        """Those of the versions that can have the schema of `new`. This needs no protoc."""
+        found = [each for each in versions if each.type == new.type]
+        if new.type != SchemaType.PROTOBUF:
+            return found
+        with self._unlocked():
+            wanted, unknown = self._outline(new.schema), _digest("")  # a descriptor has no outline
+            return [each for each in found if self._outline(each.schema) in (wanted, unknown)]
+
+    def _outline(self, text: str) -> bytes:
+        if (digest := self._digests.get(key := _digest(text))) is None:
+            protobuf = imported(SchemaType.PROTOBUF, "protobuf_schema").ProtobufSchema
+            self._digests.put(key, digest := _digest(protobuf.outline(text)))
+        return digest
 
     def violations(self, level: str, new: Version, old: Version) -> list[str]:
         """The reasons why a level does not let `new` follow `old`, which has the same type."""

@@ -51,14 +51,20 @@ def test_an_import_keeps_the_ids_and_texts_of_equivalent_schemas() -> None:
     assert [ask(f"GET /schemas/ids/{id}")["schema"] for id in (7, 8)] == [XY, YX]
 
 
-def test_no_text_is_parsed_twice(monkeypatch: pytest.MonkeyPatch) -> None:
-    texts = []
+@pytest.fixture
+def texts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The texts that the registry parses."""
+    texts: list[str] = []
 
     def counted(*given: Any, **named: Any) -> Schema:
         texts.append(given[1])
         return parse(*given, **named)
 
     monkeypatch.setattr(parsed, "parse", counted)
+    return texts
+
+
+def test_no_text_is_parsed_twice(texts: list[str]) -> None:
     ask, bodies = InMemory(), [record("a"), record("a", "b?"), record("a", "c?")]
     for body in bodies:
         assert ask("POST /compatibility/subjects/s/versions", body) == {"is_compatible": True}
@@ -66,3 +72,24 @@ def test_no_text_is_parsed_twice(monkeypatch: pytest.MonkeyPatch) -> None:
         ask("DELETE /subjects/t")
         ask("DELETE /subjects/t?permanent=true")
     assert texts == [each["schema"] for each in bodies]
+
+
+def crate(body: str) -> dict[str, str]:
+    return {"schemaType": "PROTOBUF", "schema": f'syntax = "proto3"; message Crate {{ {body} }}'}
+
+
+@pytest.mark.parametrize("query", ["", "?normalize=true"])
+def test_a_protobuf_schema_is_found_as_java_prints_it(query: str) -> None:
+    ask, seal, fields = InMemory(), "message Seal {}", "map<string, string> tags = 1; Seal s = 2;"
+    assert ask(f"POST /subjects/s/versions{query}", crate(seal + fields)) == {"id": 1}
+    assert ask(f"POST /subjects/s{query}", crate(fields + seal))["id"] == 1
+
+
+def test_after_a_restart_only_the_latest_protobuf_version_is_compiled(texts: list[str]) -> None:
+    bodies = {number: crate(f"int32 a{number} = {number};") for number in range(1, 32)}
+    ask = InMemory(
+        entry_of(Version(subject="s", version=n, id=n, schema_type="PROTOBUF", schema=x["schema"]))
+        for n, x in list(bodies.items())[:30]
+    )
+    assert ask("POST /subjects/s/versions", bodies[31]) == {"id": 31}
+    assert texts == [bodies[31]["schema"], bodies[30]["schema"]]
