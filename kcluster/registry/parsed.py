@@ -137,6 +137,8 @@ class ParsedSchemas:
 
     def _parsed(self, root: Version, needed: list[Version]) -> Schema:
         keys = _keys(needed)
+        if known := self._schemas.get(_key(root, keys)):
+            return known
         parsed: dict[Place, Schema] = {}
         sizes: dict[Place, int] = {}
 

@@ -15,7 +15,7 @@ from tests.registry.in_memory import InMemory, record, refers
 INNER = json.loads(record("x", name="Inner")["schema"])
 REFERRING = record("a:Inner", references=refers("Inner"))
 WRITTEN_OUT = {"schema": REFERRING["schema"].replace('"Inner"', json.dumps(INNER))}
-XY, YX = '{"type":"int","x":1,"y":2}', '{"type":"int","y":2,"x":1}'
+AB, BA = '{"type":"int","a":1,"b":2}', '{"type":"int","b":2,"a":1}'
 
 
 def test_a_schema_with_its_references_written_out_is_the_same_version() -> None:
@@ -32,11 +32,11 @@ def test_a_schema_with_its_references_written_out_is_the_same_version() -> None:
 
 def test_the_order_of_attributes_makes_no_new_version() -> None:
     ask = InMemory()
-    assert [ask("POST /subjects/s/versions", {"schema": x}) for x in (YX, XY)] == [{"id": 1}] * 2
+    assert [ask("POST /subjects/s/versions", {"schema": x}) for x in (BA, AB)] == [{"id": 1}] * 2
 
 
 def test_equivalent_versions_of_an_earlier_release_keep_their_ids() -> None:
-    texts = {1: YX, 2: XY}
+    texts = {1: BA, 2: AB}
     ask = InMemory(entry_of(Version(subject="s", version=n, id=n, schema=texts[n])) for n in texts)
     for number, text in texts.items():
         assert ask("POST /subjects/s/versions", {"schema": f" {text}"}) == {"id": number}
@@ -45,10 +45,10 @@ def test_equivalent_versions_of_an_earlier_release_keep_their_ids() -> None:
 def test_an_import_keeps_the_ids_and_texts_of_equivalent_schemas() -> None:
     ask = InMemory()
     ask("PUT /mode", {"mode": "IMPORT"})
-    assert ask("POST /subjects/s/versions", {"schema": XY, "id": 7}) == {"id": 7}
-    assert ask("POST /subjects/s/versions", {"schema": YX, "id": 7}) == 42205
-    assert ask("POST /subjects/s/versions", {"schema": YX, "id": 8}) == {"id": 8}
-    assert [ask(f"GET /schemas/ids/{id}")["schema"] for id in (7, 8)] == [XY, YX]
+    assert ask("POST /subjects/s/versions", {"schema": AB, "id": 7}) == {"id": 7}
+    assert ask("POST /subjects/s/versions", {"schema": BA, "id": 7}) == 42205
+    assert ask("POST /subjects/s/versions", {"schema": BA, "id": 8}) == {"id": 8}
+    assert [ask(f"GET /schemas/ids/{id}")["schema"] for id in (7, 8)] == [AB, BA]
 
 
 @pytest.fixture
