@@ -133,9 +133,7 @@ class _Encoder:
     def _encoded(self, content: bytes, place: str) -> bytes:
         """`content` is JSON, or a string without its quotes. `place` names it in errors."""
         try:
-            # JSON Schema stores the text of a number, which a float could change.
-            number = Decimal if self._schema.type is SchemaType.JSON else float
-            value = json.loads(content, parse_float=number)
+            value = json.loads(content, parse_float=Decimal)  # A float could change a number.
             return values.encode(self._schema, self._id, value, self._message)
         except InvalidValue as error:
             what, why = f"{place} does not fit {self._name}", str(error)

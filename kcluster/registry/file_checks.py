@@ -7,11 +7,11 @@ import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import NoReturn, cast
+from typing import NoReturn
 
 from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.model import printable
-from kcluster.registry.client import Refused, RegistryClient
+from kcluster.registry.client import Refused
 from kcluster.registry.schema_files import ENDINGS, Checked, SchemaFiles, _about, _File
 from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
 
@@ -35,7 +35,7 @@ class CheckedFiles(SchemaFiles):
 
 class _WithoutRegistry(SchemaFiles):
     def __init__(self, paths: Sequence[Path], subject: str | None, kind: SchemaType | None) -> None:
-        super().__init__(cast(RegistryClient, None), paths, subject, kind)
+        super().__init__(None, paths, subject, kind)
         roots = {os.path.abspath(path) for path in paths}  # noqa: PTH100 - as the keys of `_files`
         self.given = {
             file.subject: file

@@ -27,7 +27,14 @@ import msgspec
 from kcluster.errors import EXIT_USAGE, UsageError
 from kcluster.files.encodings import decoded
 from kcluster.model import printable
-from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, subject_path
+from kcluster.registry.client import (
+    Entry,
+    Reference,
+    Refused,
+    RegistryClient,
+    RequestFailed,
+    subject_path,
+)
 from kcluster.registry.data_files import is_data
 from kcluster.schemas.avro_types import Parser
 from kcluster.schemas.schema import (
@@ -104,14 +111,14 @@ class SchemaFiles:
 
     def __init__(
         self,
-        client: RegistryClient,
+        client: RegistryClient | None,
         paths: Sequence[Path],
         subject: str | None = None,
         kind: SchemaType | None = None,
     ) -> None:
         """Read these files and directories. `subject` and `kind` take the place of what the names
-        of the given files say."""
-        self._client = client
+        of the given files say. Without a client, the files can only be parsed."""
+        self._registry = client
         self._files: dict[Path, _File] = {}
         """The files by their absolute paths. Each comes after the files to which it refers."""
         places = {path: _Place(path, kind, is_recursive=True) for path in paths if path.is_dir()}
@@ -147,6 +154,11 @@ class SchemaFiles:
                 raise UsageError(what, "rename one of the files", "", EXIT_USAGE)
         self._add_import_paths()
 
+    @property
+    def _client(self) -> RegistryClient:
+        assert self._registry is not None
+        return self._registry
+
     def _add_import_paths(self) -> None:
         """A file that nothing here imports gets its path in the directory, for other schemas."""
         protos = [each for each in self._files.values() if each.type is SchemaType.PROTOBUF]
@@ -171,7 +183,7 @@ class SchemaFiles:
         """A file has one result for each of its subjects."""
         for first in self._files.values():
             for file in (first, *first.imported.values()):
-                with _about(file.path):
+                with _about(file.path, file.subject):
                     entry = _entry(file)
                     assert entry is not None
                     known = self._look_up(file)
@@ -260,9 +272,15 @@ class SchemaFiles:
         file = _File(path, place.subject_of(path), kind, text)
         with _about(path):
             needed = class_of(kind).names_in(text)
+            optional = class_of(kind).optional_names_in(text)
         for name in needed:
             other = self._find(name, file, place)
-            target = self._load(*other, (*chain, real)) if other else self._stored(name, file)
+            try:
+                target = self._load(*other, (*chain, real)) if other else self._stored(name, file)
+            except UsageError as error:
+                if isinstance(error, RequestFailed) or name not in optional:
+                    raise
+                continue
             # One reference to a list of Avro types defines all of them.
             if kind is not SchemaType.AVRO or target not in file.references.values():
                 file.references[name] = target
@@ -441,14 +459,14 @@ def _unreadable(error: OSError) -> NoReturn:
 
 
 @contextlib.contextmanager
-def _about(path: Path) -> Iterator[None]:
+def _about(path: Path, subject: str = "") -> Iterator[None]:
     """Name the file in the errors of the block."""
     try:
         yield
     except InvalidSchema as error:
         raise UsageError(f"{path} is not a valid schema", printable(str(error))) from None
     except Refused as error:
-        hint = (
-            f"kcluster schema check {shlex.quote(str(path))}" if error.status == 409 else error.hint
-        )
+        options = [] if subject in ("", path.stem) else ["--subject", subject]
+        check = shlex.join(["kcluster", "schema", "check", str(path), *options])
+        hint = check if error.status == 409 else error.hint
         raise UsageError(f"the schema registry refuses {path}", error.why, hint) from None

@@ -70,6 +70,11 @@ class Schema(abc.ABC):
     def names_in(cls, text: str) -> list[str]:
         """The names of the references that a text needs. Raises InvalidSchema."""
 
+    @classmethod
+    def optional_names_in(cls, text: str) -> list[str]:
+        """The names of `names_in` without which the schema is valid, too."""
+        return []
+
     @abc.abstractmethod
     def normalized(self) -> str:
         """The text for `normalize=true`, in which also the order that has no meaning is fixed."""

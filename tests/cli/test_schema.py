@@ -244,3 +244,16 @@ def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Reg
         parse(b'{"value": {"item": 5}}', 3)
     with pytest.raises(UsageError, match="value of line 4 is not JSON"):
         parse(b'{"value": "{"}', 4)
+
+
+@pytest.mark.parametrize("given", [b"98765432109876543.21", b"9876543210987654321e-2"])
+def test_produce_keeps_all_digits_of_a_decimal(registry: Registry, given: bytes) -> None:
+    money = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
+    entry = registry.add("prices-value", record("Price", sum=money))
+    lines = produce._parser(produce.InputFormat.JSONL, None)
+    parse = encoding_parser(registry.client, "p", {"value": ("prices-value", None)}, lines, None)
+    found = parse(b'{"value": {"sum": %b}}' % given, 1)
+    assert found is not None
+    assert found.value is not None
+    schema, _ = registry.client.parsed(entry)
+    assert schema.decode(found.value[5:]) == {"sum": "98765432109876543.21"}

@@ -219,3 +219,16 @@ def test_data_is_named_and_left_out_unless_it_is_all_that_was_given(
         registry.client, [tmp_path / "examples/o-value.json"], "x", SchemaType.JSON
     )
     assert [each.is_new for each in forced.register()] == [True]
+
+
+def test_a_reference_of_an_unused_definition_is_taken_if_it_is_found(
+    registry: Registry, tmp_path: Path
+) -> None:
+    files: dict[str, object] = {
+        "a.json": {"$ref": "parts.json#/definitions/text"},
+        "parts.json": {"definitions": {"old": {"$ref": "gone.json"}, "text": {"$ref": "t.json"}}},
+        "t.json": {"type": "string"},
+    }
+    write(tmp_path, files)
+    found = register_directory(registry.client, tmp_path)
+    assert [each.subject for each in found] == ["t", "parts", "a"]
