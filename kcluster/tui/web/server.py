@@ -15,8 +15,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import html
-import ipaddress
-import re
 import secrets
 import socket
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -29,6 +27,7 @@ from aiohttp.typedefs import Handler
 
 from kcluster.tui.ending import Ending
 from kcluster.tui.web import tab
+from kcluster.world.host_header import is_own_host
 
 TABS_MAX: Final = 8
 """How many tabs may show the screen at once. Each has a process."""
@@ -37,7 +36,6 @@ MESSAGE_BYTES: Final = 1024 * 1024
 HEARTBEAT_S: Final = 15.0
 """A browser that is silent for so long gets a ping, and has half of this time to answer."""
 
-HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9._-]+))(:[0-9]+)?")
 
 HEADERS: Final = {
     # Links in records can be clicked, and their sites must not learn our address with the token.
@@ -71,7 +69,7 @@ class Server:
         self._command = command
         self._title = title
         self._is_read_only = is_read_only
-        self._names = {"localhost", host.lower()}
+        self._names = {host.lower()}
         self._sockets: set[web.WebSocketResponse] = set()
         self._processes = asyncio.Semaphore(TABS_MAX)
         """A process ends a little later than its WebSocket, and the next one waits for that."""
@@ -108,7 +106,7 @@ class Server:
     @web.middleware
     async def _check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         host = request.headers.get("Host", "").lower()
-        if not self._is_own(host):
+        if not is_own_host(host, self._names):
             raise web.HTTPForbidden(
                 text="This server does not answer to that name. Use its IP address instead, or"
                 " start kcluster top --web with --host and that name.\n"
@@ -123,18 +121,6 @@ class Server:
                 " kcluster top --web has printed; it is a new one after each start.\n"
             )
         return await handler(request)
-
-    def _is_own(self, host: str) -> bool:
-        """Whether a `Host` header names this server. Any port will do, because of SSH tunnels."""
-        found = HOST.fullmatch(host)
-        if found is None:
-            return False
-        name = found["ipv6"] or found["name"]
-        try:
-            ipaddress.ip_address(name)
-        except ValueError:
-            return name in self._names
-        return True
 
     async def _page(self, request: web.Request) -> web.Response:
         page = Template((resources.files("kcluster.tui.web") / "page.html").read_text("utf-8"))
