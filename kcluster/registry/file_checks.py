@@ -4,7 +4,6 @@ for other subjects with the same type."""
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NoReturn
@@ -34,15 +33,7 @@ class CheckedFiles(SchemaFiles):
 
 
 class _WithoutRegistry(SchemaFiles):
-    def __init__(self, paths: Sequence[Path], subject: str | None, kind: SchemaType | None) -> None:
-        super().__init__(None, paths, subject, kind)
-        roots = {os.path.abspath(path) for path in paths}  # noqa: PTH100 - as the keys of `_files`
-        self.given = {
-            file.subject: file
-            for path, file in self._files.items()
-            if any(map(path.is_relative_to, roots))
-        }
-        """Files outside of `paths` are only compared as a part of those that refer to them."""
+    """Files that are not given are only compared as a part of those that refer to them."""
 
     def parsed(self, subject: str) -> Schema:
         with _about(self.given[subject].path):
@@ -64,16 +55,18 @@ def compare(
     """Compare each file with the earlier one that has its subject, or two single files whatever
     their names are. Returns the results, and all earlier files by their subjects. `note` is told
     which files are left out. Raises UsageError, also when there is nothing to compare."""
-    new = _WithoutRegistry(paths, subject, kind)
+    new = _WithoutRegistry(None, paths, subject, kind)
     if len(paths) == 1 and not (paths[0].is_dir() or against.is_dir()):
         ((subject, file),) = new.given.items()
         # The name of a pipe, as of <(git show ...), has no ending.
         kind = kind or ENDINGS.get(against.suffix.lower(), file.type)
-        old = _WithoutRegistry([against], subject, kind)
+        old = _WithoutRegistry(None, [against], subject, kind)
     else:
-        old = _WithoutRegistry([against], None, kind)
+        old = _WithoutRegistry(None, [against], None, kind)
     for each in (*new.notes, *old.notes):
         note(each)
+    for path in sorted(new._files.keys() & old._files.keys()):
+        note(printable(f"both sides use {path}, so a change of this file is not compared"))
     earlier = {name: file.path for name, file in old.given.items()}
     results = []
     for name, file in new.given.items():

@@ -50,7 +50,12 @@ from kcluster.schemas.schema import (
 
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 
+OTHER_ENDINGS: Final = (".avro", ".avdl", ".avpr", ".jsonschema", ".schema", ".protobuf")
+"""A user may expect that such files are read, so a note names them."""
+
 FILES_MAX: Final = 10_000
+
+_PACKAGE: Final = re.compile(r"(?:^|;)[ \t]*package\s+([\w.]+)\s*;", re.MULTILINE)
 
 _WHY_DATA: Final = 'the file looks like data; if it is a JSON Schema, name its draft in "$schema"'
 
@@ -147,6 +152,14 @@ class SchemaFiles:
         """The files in the directories that have data, and to which no schema refers."""
         self.notes = [printable(f"{each} is left out: it is no schema") for each in self.left_out]
         """What the user should be told although it is no error."""
+        self.notes += [printable(each) for place in places.values() for each in place.notes]
+        roots = {*map(_absolute, paths)}
+        self.given = {
+            file.subject: file
+            for path, file in self._files.items()
+            if not roots.isdisjoint((path, *path.parents))
+        }
+        """The files in `paths` by their subjects. Only references have led to the others."""
         owners: dict[str, _File] = {}
         for file in self._files.values():
             if (other := owners.setdefault(file.subject, file)) is not file:
@@ -179,15 +192,32 @@ class SchemaFiles:
             else:
                 file.imported[name] = replace(file, subject=name, imported={})
 
+    def _with_each_subject(self, file: _File) -> list[_File]:
+        """The subject of a file that is only imported has no directory, as in `common` for
+        `shop/common.proto`. It is left out if it belongs to another package, or if the registry
+        has the import path without it."""
+        imported = [*file.imported.values()]
+        if not imported or file.subject in self.given:
+            return [file, *imported]
+        if stored := self._latest_of(file.subject):
+            is_other = _PACKAGE.findall(stored.schema)[:1] != _PACKAGE.findall(file.text)[:1]
+        else:
+            is_other = any(self._latest_of(each.subject) for each in imported)
+        return imported if is_other else [file, *imported]
+
+    def _latest_of(self, subject: str) -> Entry | None:
+        return self._client.find(Entry, "GET", f"{subject_path(subject)}/versions/latest")
+
     def register(self) -> Iterator[Registered]:
         """A file has one result for each of its subjects."""
         for first in self._files.values():
-            for file in (first, *first.imported.values()):
+            for file in self._with_each_subject(first):
                 with _about(file.path, file.subject):
                     entry = _entry(file)
                     assert entry is not None
                     known = self._look_up(file)
                     file.stored = stored = known or self._client.register(file.subject, entry)
+                    first.stored = first.stored or stored
                 yield Registered(
                     file.path, file.subject, stored.version or 0, stored.id or 0, known is None
                 )
@@ -197,7 +227,7 @@ class SchemaFiles:
         an import path only has a result if the file does not fit it."""
         for file in self._files.values():
             with _about(file.path):
-                checked, *more = map(self._check, (file, *file.imported.values()))
+                checked, *more = map(self._check, self._with_each_subject(file))
             yield checked
             yield from (each for each in more if each.incompatibilities)
 
@@ -316,7 +346,7 @@ class SchemaFiles:
         else:
             subjects = [name, name.rpartition(".")[0], PurePosixPath(name).stem]
         for subject in filter(None, dict.fromkeys(subjects)):
-            found = self._client.find(Entry, "GET", f"{subject_path(subject)}/versions/latest")
+            found = self._latest_of(subject)
             if found is not None and found.type is file.type and subject != file.subject:
                 return found
         for found in self._latest:
@@ -341,6 +371,8 @@ class _Place:
     kind: SchemaType | None
     """The type of all files; None if their endings say it."""
     is_recursive: bool = False
+    notes: list[str] = field(default_factory=list)
+    """What `files` has left out, although it may have schemas."""
 
     @cached_property
     def files(self) -> list[Path]:
@@ -348,7 +380,11 @@ class _Place:
         found: list[Path] = []
         for directory, below, names in os.walk(self.root, onerror=_unreadable):
             below[:] = sorted(each for each in below if self.is_recursive and each[0] != ".")
-            paths = (Path(directory, name) for name in sorted(names) if name[0] != ".")
+            links = filter(os.path.islink, (Path(directory, each) for each in below))
+            self.notes += [f"{each} is left out: it is a link to a directory" for each in links]
+            paths = [Path(directory, name) for name in sorted(names) if name[0] != "."]
+            others = (path for path in paths if path.suffix.lower() in OTHER_ENDINGS)
+            self.notes += [f"{each} is left out because of its ending" for each in others]
             found += [path for path in paths if path.suffix.lower() in ENDINGS]
             if len(found) > FILES_MAX:
                 raise UsageError(f"{self.root} has more than {FILES_MAX:,} files with schemas")

@@ -257,3 +257,10 @@ def test_produce_keeps_all_digits_of_a_decimal(registry: Registry, given: bytes)
     assert found.value is not None
     schema, _ = registry.client.parsed(entry)
     assert schema.decode(found.value[5:]) == {"sum": "98765432109876543.21"}
+
+
+def test_against_names_a_referenced_file_that_both_sides_use(run: Run) -> None:
+    Path("Customer.avsc").write_text(json.dumps(record("Customer")))
+    for name in ("new.avsc", "old.avsc"):
+        Path(name).write_text(json.dumps(record("Order", by="Customer")))
+    assert "Customer.avsc, so a change" in run("schema check new.avsc --against old.avsc")[2]

@@ -232,3 +232,30 @@ def test_a_reference_of_an_unused_definition_is_taken_if_it_is_found(
     write(tmp_path, files)
     found = register_directory(registry.client, tmp_path)
     assert [each.subject for each in found] == ["t", "parts", "a"]
+
+
+def test_projects_whose_imports_have_the_same_file_name_do_not_block_each_other(
+    registry: Registry, tmp_path: Path
+) -> None:
+    def files(name: str) -> SchemaFiles:
+        return SchemaFiles(registry.client, [tmp_path / name / f"{name}-value.proto"])
+
+    for name in "abc":
+        start = f'syntax = "proto3"; package {name};'
+        order = f'{start} import "{name}/common.proto"; message Order {{ M m = 1; }}'
+        common = f"{start} message M {{}}"
+        write(tmp_path, {f"{name}/common.proto": common, f"{name}/{name}-value.proto": order})
+    list(SchemaFiles(registry.client, [tmp_path]).register())
+    checked = [(each.subject, each.version) for each in files("a").check()]
+    assert checked == [("a/common.proto", 1), ("a-value", 1)]
+    for subject in ("b-value", "b/common.proto", "c-value", "c/common.proto"):
+        registry.client.delete(subject, None)
+    assert [each.subject for each in files("b").register()][:2] == ["common", "b/common.proto"]
+    assert [each.subject for each in files("c").register()] == ["c/common.proto", "c-value"]
+
+
+def test_a_linked_directory_and_a_similar_ending_are_named(tmp_path: Path) -> None:
+    write(tmp_path, {"a/one.avsc": record("One"), "a/two.avro": record("Two"), "b/x.avsc": "{}"})
+    (tmp_path / "a/linked").symlink_to("../b")
+    notes = SchemaFiles(None, [tmp_path / "a"]).notes
+    assert [Path(each.split(" is left out")[0]).name for each in notes] == ["linked", "two.avro"]
