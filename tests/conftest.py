@@ -45,11 +45,10 @@ def _examples_depend_on_the_seed_alone() -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def _no_command_line(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _no_command_line() -> Iterator[None]:
     """Reset what a command line stores in global variables: its -q, -c and -b."""
-    monkeypatch.setattr(output, "_is_quiet", False)
-    command_hints.remember([])
     yield
+    output._is_quiet = False
     command_hints.remember([])
 
 

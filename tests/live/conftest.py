@@ -206,7 +206,8 @@ def shared_cluster(live_home: Path) -> Iterator[LiveCluster]:
 
 @pytest.fixture
 def cluster(shared_cluster: LiveCluster) -> Iterator[LiveCluster]:
-    """Three brokers, healthy; shared, so use a topic of your own."""
+    """Three brokers, healthy; shared, so use a topic of your own. Leave none with a single
+    replica, because it has no leader while another test kills its broker."""
     yield shared_cluster
     shared_cluster.heal()
 

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from kcluster.bench.connection import Address, Connection
 from kcluster.client.connect import parse_bootstrap
@@ -426,6 +426,20 @@ class Audit:
         )
 
 
+def _watermarks(consumer: Consumer, tp: TopicPartition) -> tuple[int, int]:
+    """A restarted broker gets its leaderships back at any moment, and librdkafka does not repeat
+    this request at the new leader."""
+    deadline = time.monotonic() + 30
+    while True:
+        try:
+            return consumer.get_watermark_offsets(tp, timeout=30)
+        except KafkaException as error:
+            has_moved = error.args[0].code() == KafkaError.NOT_LEADER_FOR_PARTITION
+            if not has_moved or time.monotonic() > deadline:
+                raise
+            consumer.list_topics(tp.topic, timeout=30)
+
+
 def read_all(bootstrap: str, topic: str, timeout_s: float = 60) -> list[Message]:
     """All records up to the high watermarks of now, each partition in order."""
     consumer = Consumer(
@@ -439,10 +453,7 @@ def read_all(bootstrap: str, topic: str, timeout_s: float = 60) -> list[Message]
     )
     try:
         partitions = [p.partition_index for p in partitions_of(bootstrap, topic)]
-        ends = {
-            p: consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=30)
-            for p in partitions
-        }
+        ends = {p: _watermarks(consumer, TopicPartition(topic, p)) for p in partitions}
         left = {p: high for p, (low, high) in ends.items() if high > low}
         consumer.assign([TopicPartition(topic, p, ends[p][0]) for p in left])
         messages: list[Message] = []

@@ -54,9 +54,7 @@ def test_the_timeline_of_a_kill_is_whole_and_in_order_and_why_names_its_cause(
             assert load.wait(COMMAND_S) == 0
     steps = told["timeline"]
     assert told["reached"] == "recovered"
-    # One partition can have its first write before the last partition has its leader.
-    early_write = [*ORDER[:3], "first_write", "elected", *ORDER[5:]]
-    assert [step["event"] for step in steps] in (ORDER, early_write)
+    assert [step["event"] for step in steps] == ORDER
     assert {step["id"] for step in steps} == {victim}
     times = [step["ms"] for step in steps]
     assert times == sorted(times)
