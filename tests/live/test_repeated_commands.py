@@ -91,3 +91,5 @@ def test_the_hint_after_a_refusal_works(line: str, meant: str, topic: str) -> No
     hint = kcluster(*line.split(), "-c", "live").stderr.rpartition("try: kcluster ")[2]
     assert hint.strip().removesuffix(" -c live") == meant
     assert kcluster(*shlex.split(hint)).returncode == 0
+    if meant.startswith("group config"):  # Other tests expect no group with configs.
+        assert code(f"group config {topic} --delete share.session.timeout.ms") == 0
