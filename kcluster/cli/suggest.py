@@ -228,7 +228,7 @@ def _own_verb(word: str, group: Any) -> str:
 
 
 def _are_clusters(words: Words) -> bool:
-    """Also true without words."""
+    """Whether each word is the name of a cluster. The result is True without any word."""
     from kcluster.supervisor_client.find import list_recorded
 
     return {*words} <= {name for name, _ in list_recorded()}

@@ -148,10 +148,9 @@ class SchemaFiles:
         if data and not self._files:
             what = f"{data[0]} is not a schema, and no other file is one"
             raise UsageError(what, _WHY_DATA, "", EXIT_USAGE)
-        self.left_out = [each for each in data if _absolute(each) not in self._files]
-        """The files in the directories that have data, and to which no schema refers."""
-        self.notes = [printable(f"{each} is left out: it is no schema") for each in self.left_out]
-        """What the user should be told although it is no error."""
+        unused = [each for each in data if _absolute(each) not in self._files]
+        self.notes = [printable(f"{each} is left out: it is no schema") for each in unused]
+        """The command prints these sentences, although they report no error."""
         self.notes += [printable(each) for place in places.values() for each in place.notes]
         roots = {*map(_absolute, paths)}
         self.given = {
@@ -372,7 +371,7 @@ class _Place:
     """The type of all files; None if their endings say it."""
     is_recursive: bool = False
     notes: list[str] = field(default_factory=list)
-    """What `files` has left out, although it may have schemas."""
+    """Each note names a path that `files` has left out, although it may have schemas."""
 
     @cached_property
     def files(self) -> list[Path]:
