@@ -2,6 +2,12 @@
 
     KclusterError
     +-- UsageError              the user asked for something that is not possible
+    |   +-- InvalidInput        an option, a value or a file is wrong
+    |   +-- NotRunning          the cluster does not run, or cannot be reached
+    |   +-- NotFound            there is no such broker, topic, group, user, ...
+    |   +-- Unhealthy           the cluster is not healthy, or a check could not be completed
+    |   +-- CheckFailed         a check has found lost records or damaged files
+    |   +-- TimedOut            a time limit has passed
     |   +-- ArgumentError       a program passed a wrong argument; also a TypeError
     |   +-- AuthenticationFailed  a client and a broker do not accept each other
     +-- RemoteProtocolError     a peer sent bytes that violate the protocol
@@ -23,6 +29,7 @@ from __future__ import annotations
 
 import enum
 import errno as errnos
+from typing import Self
 
 # Exit codes of commands
 EXIT_USAGE = 2
@@ -42,9 +49,15 @@ class UsageError(KclusterError):
     """The user asked for something that is not possible.
 
     `what` says what is wrong, `why` the reason, and `hint` a command or expression to try next. A
-    traceback shows all three. A command ends with `exit_code`."""
+    traceback shows all three. The subclass says what kind of error it is."""
 
-    def __init__(self, what: str, why: str = "", hint: str = "", exit_code: int = 1) -> None:
+    exit_code = 1
+    """The exit code of a command that ends with this kind of error. Only the command line reads it;
+    other code catches the subclass."""
+
+    def __init__(
+        self, what: str, why: str = "", hint: str = "", exit_code: int | None = None
+    ) -> None:
         super().__init__(what)
         if why:
             self.add_note(why)
@@ -53,7 +66,62 @@ class UsageError(KclusterError):
         self.what = what
         self.why = why
         self.hint = hint
-        self.exit_code = exit_code
+        if exit_code is not None:
+            self.exit_code = exit_code
+
+    def reworded(
+        self, what: str | None = None, why: str | None = None, hint: str | None = None
+    ) -> Self:
+        """Return an error of the same kind, in which the given texts are replaced."""
+        error = type(self)(
+            self.what if what is None else what,
+            self.why if why is None else why,
+            self.hint if hint is None else hint,
+        )
+        error.exit_code = self.exit_code
+        return error
+
+    @staticmethod
+    def kind_of(exit_code: int) -> type[UsageError]:
+        """Return the kind of an error that another process has sent with this number."""
+        kinds = (InvalidInput, NotRunning, NotFound, Unhealthy, CheckFailed, TimedOut)
+        return next((kind for kind in kinds if kind.exit_code == exit_code), UsageError)
+
+
+class InvalidInput(UsageError):
+    """An option, a value or a file is wrong."""
+
+    exit_code = EXIT_USAGE
+
+
+class NotRunning(UsageError):
+    """The cluster does not run, or cannot be reached."""
+
+    exit_code = EXIT_NOT_RUNNING
+
+
+class NotFound(UsageError):
+    """The broker, topic, group or user that was named does not exist."""
+
+    exit_code = EXIT_UNKNOWN
+
+
+class Unhealthy(UsageError):
+    """The cluster is not healthy, or a check could not be completed."""
+
+    exit_code = EXIT_UNHEALTHY
+
+
+class CheckFailed(UsageError):
+    """A check has found lost records or damaged files."""
+
+    exit_code = EXIT_CHECK_FAILED
+
+
+class TimedOut(UsageError):
+    """A time limit has passed."""
+
+    exit_code = EXIT_TIMED_OUT
 
 
 class ArgumentError(UsageError, TypeError):

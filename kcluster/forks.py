@@ -22,7 +22,7 @@ import threading
 import weakref
 from typing import Any, Final, NoReturn, Protocol
 
-from kcluster.errors import ArgumentError, UsageError
+from kcluster.errors import ArgumentError, InvalidInput, UsageError
 
 MADV_WIPEONFORK: Final = 18
 """`madvise(2)`, since Linux 4.14. Python's module `mmap` does not have this constant."""
@@ -81,10 +81,10 @@ os.register_at_fork(after_in_child=_forked)
 def not_here(object: Any) -> UsageError:
     """The error for the use of a copy in a child process."""
     kind = type(object).__name__
-    return UsageError(
+    return InvalidInput(
         f"this {kind} belongs to the parent of this process",
         "a fork has copied it, and both processes cannot use its connections",
-        f"create a {kind} in this process", 2,
+        f"create a {kind} in this process",
     )  # fmt: skip
 
 

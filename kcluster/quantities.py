@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 UNITS: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 """Exponent of 1000, or of 1024 for sizes."""
@@ -64,7 +64,7 @@ def size(text: str, what: str, example: str) -> int:
             raise ValueError("it must be at least 1 and less than 2^62")
     except ValueError as problem:
         why = str(problem).removeprefix(f"{text!r} is not a number; ")
-        raise UsageError(f"{what} {text!r} is not a size", why, example, 2) from None
+        raise InvalidInput(f"{what} {text!r} is not a size", why, example) from None
     return found
 
 
@@ -77,7 +77,7 @@ def percentage(text: str, what: str, example: str) -> float:
         found = 0
     if not 0 < found <= 1:
         why = "it must be a number above 0 and up to 100, such as 10% or 0.5%"
-        raise UsageError(f"{what} {text!r} is not a percentage", why, example, 2)
+        raise InvalidInput(f"{what} {text!r} is not a percentage", why, example)
     return found
 
 
@@ -90,11 +90,11 @@ def milliseconds(text: str) -> int:
         # A number without a unit is valid only if it is the whole text: "90", but not "1m30".
         is_bare = part is not None and not part[2] and part.end() - at < len(given)
         if part is None or factor is None or is_bare:
-            raise UsageError(
-                f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w", "5s", 2
+            raise InvalidInput(
+                f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w", "5s"
             )
         found += float(part[1].replace("_", "")) * factor
         at = part.end()
     if found >= 1e15:
-        raise UsageError(f"{text!r} is too long", "that is more than 30,000 years", "5s", 2)
+        raise InvalidInput(f"{text!r} is too long", "that is more than 30,000 years", "5s")
     return int(found)

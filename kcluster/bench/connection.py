@@ -12,7 +12,14 @@ from typing import Final, TypeVar
 
 from kcluster.client.driver import LOGGER
 from kcluster.client.security import ClientSecurity
-from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError, UsageError
+from kcluster.errors import (
+    ApiError,
+    ErrorCode,
+    NotRunning,
+    RemoteProtocolError,
+    TimedOut,
+    UsageError,
+)
 from kcluster.model import address_text
 from kcluster.wire.apis import APIS
 from kcluster.wire.frame import parse_response_header, request_frame
@@ -94,9 +101,9 @@ class Connection:
     def _on_timeout(self) -> None:
         """Log that the broker has not answered yet. UsageError the second time."""
         if self.socket.gettimeout() != WARN_AFTER_S:
-            raise UsageError(
+            raise TimedOut(
                 f"{self.name} did not answer in {ANSWER_S:g} s", "it is paused, overloaded or down",
-                "kcluster status", 124,
+                "kcluster status",
             )  # fmt: skip
         logging.getLogger(LOGGER).warning("still waiting: %s has not answered", self.name)
         self.socket.settimeout(ANSWER_S - WARN_AFTER_S)
@@ -127,11 +134,10 @@ def connected(address: Address, security: ClientSecurity | None, timeout_s: floa
 
             opened = open_socket(address, security, CONNECT_S)
     except OSError as error:
-        raise UsageError(
+        raise NotRunning(
             f"cannot connect to {address_text(*address)}",
             error.strerror or str(error),
             "kcluster status, or kcluster up",
-            3,
         ) from None
     opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     opened.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SOCKET_BUFFER_BYTES)

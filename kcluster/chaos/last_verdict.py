@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from kcluster.chaos.report import Report
-from kcluster.errors import EXIT_UNKNOWN, UsageError
+from kcluster.errors import NotFound, UsageError
 from kcluster.processes.small_files import replace_file
 from kcluster.supervisor_client.find import data_home, has_cluster, locate
 
@@ -40,12 +40,11 @@ def load(cluster: str | None) -> Report:
         return msgspec.json.decode(path.read_bytes(), type=Report)
     except (FileNotFoundError, NotADirectoryError):
         where = "" if cluster is None else f" about cluster {cluster}"
-        raise UsageError(
+        raise NotFound(
             f"there is no verdict{where}",
             "kcluster load, kcluster chaos run and kcluster kill-broker --check store their last"
             " one",
             "kcluster load",
-            EXIT_UNKNOWN,
         ) from None
     except (OSError, msgspec.DecodeError) as error:
         raise UsageError(f"{path} cannot be read", str(error), "kcluster load") from error

@@ -19,7 +19,7 @@ import msgspec
 from kcluster.cluster.roles import leader_of, partition_named, state_of
 from kcluster.config import Settings
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
-from kcluster.errors import UsageError
+from kcluster.errors import Unhealthy
 from kcluster.model import TopicPartition, counted
 from kcluster.observe.composing import read_image
 from kcluster.observe.event_traces import trace_of
@@ -95,17 +95,17 @@ def kill_leader_ahead(
         states = [info.state for info in description.processes]
         image = read_image(servers, states)
         if image is None:
-            raise UsageError("the cluster's metadata cannot be read",
+            raise Unhealthy("the cluster's metadata cannot be read",
                              "neither the coordinator nor a broker answers",
-                             "kcluster status", 10)  # fmt: skip
+                             "kcluster status")  # fmt: skip
         tp = partition_named(partition, image)
         leader, state = leader_of(tp, image), state_of(tp, image)
         running = {state.id for state in states if state.state == "running"}
         followers = sorted(id for id in state.replicas if id != leader and id in running)
         if not set(followers) & set(state.isr):
-            raise UsageError(f"{tp} has no follower that is in sync, so nobody could take over",
+            raise Unhealthy(f"{tp} has no follower that is in sync, so nobody could take over",
                              f"replicas: {list(state.replicas)}, in sync: {list(state.isr)}",
-                             "kcluster status --wait-healthy", 10)  # fmt: skip
+                             "kcluster status --wait-healthy")  # fmt: skip
         # A paused broker is fenced when its last heartbeat is older than the session timeout. It
         # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.
         session_ms = Settings(description.options).int("broker.session.timeout.ms")

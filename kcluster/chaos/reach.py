@@ -15,7 +15,7 @@ from typing import Any, Final
 from kcluster.client.connect import Target
 from kcluster.client.driver import Driver, Transport
 from kcluster.client_core.exchange import CLUSTER, METADATA_VERSION, Exchange
-from kcluster.errors import UsageError
+from kcluster.errors import NotRunning
 from kcluster.wire.message import Message
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
@@ -114,11 +114,10 @@ class Asker:
             self.exchange.waits.note(CLUSTER, self._driver.now_ms())
             self.exchange.try_another()
             time.sleep(AGAIN_S)
-        raise UsageError(
+        raise NotRunning(
             f"no broker answered in {timeout_s:g} s",
             "they are down or overloaded",
             "kcluster status",
-            3,
         )
 
     def waits_for(self, why: str) -> None:

@@ -10,7 +10,7 @@ from kcluster.chaos.reach import AGAIN_S, ASK_MS, Asker
 from kcluster.client.admin import FOR_COMMANDS, Admin
 from kcluster.client_core.assigned_partition import EARLIEST, LATEST
 from kcluster.client_core.consumer import LIST_OFFSETS_VERSION
-from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
+from kcluster.errors import ApiError, ErrorCode, KclusterError, Unhealthy, UsageError
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
     ListOffsetsRequest,
@@ -60,11 +60,10 @@ class Topic:
                 return ends
             if time.monotonic() > deadline:
                 missing = [number for number, end in enumerate(ends) if end < 0]
-                raise UsageError(
+                raise Unhealthy(
                     f"topic {self.name} cannot be written to",
                     f"partition {missing[0]} has no leader that answers",
                     "kcluster status",
-                    10,
                 )
             asker.waits_for(f"{self.name}-{ends.index(-1)} has no leader that answers")
             time.sleep(AGAIN_S)

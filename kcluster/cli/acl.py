@@ -23,7 +23,7 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.admin import ANY
 from kcluster.client_core.operations import settled
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput
 from kcluster.model import printable
 from kcluster.wire.acl import (
     EVERYBODY,
@@ -144,11 +144,10 @@ def add(
         rules = acl_rules.rules(chosen)
     else:
         if chosen.operations or chosen.denied or chosen.denied_hosts:
-            raise UsageError(
+            raise InvalidInput(
                 "--producer and --consumer only allow something",
                 "they say themselves for which operations, and deny nothing",
                 acl_rules.CONSUMER,
-                EXIT_USAGE,
             )
         rules = acl_rules.producer_rules(chosen, is_idempotent=idempotent) if producer else []
         rules += acl_rules.consumer_rules(chosen) if consumer else []
@@ -273,11 +272,10 @@ def rm(
     """
     chosen = _chosen(context)
     if not (chosen.resources or chosen.allowed or chosen.denied):
-        raise UsageError(
+        raise InvalidInput(
             "nothing is named whose ACLs are to be removed",
             "a resource or a user is required",
             "kcluster acl rm --help",
-            EXIT_USAGE,
         )
     with admin_of(cluster, bootstrap) as admin:
         _delete(admin, acl_rules.filters(chosen), where(cluster, bootstrap))

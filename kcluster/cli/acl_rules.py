@@ -12,7 +12,7 @@ import msgspec
 
 from kcluster.command_hints import quoted
 from kcluster.core.metadata.topic_names import topic_name_problem
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import java_address
 from kcluster.wire.acl import (
     CLUSTER_NAME,
@@ -253,4 +253,4 @@ def word(code: IntEnum) -> str:
 
 
 def _problem(what: str, why: str, hint: str = ADD) -> UsageError:
-    return UsageError(what, why, hint, EXIT_USAGE)
+    return InvalidInput(what, why, hint)

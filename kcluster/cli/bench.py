@@ -16,7 +16,7 @@ from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFor
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.connect import parse_bootstrap
 from kcluster.client.local_user import local_login
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
 
@@ -132,7 +132,7 @@ def compare(
     ]
     if not chosen:
         known = ", ".join(workload.name for workload in workloads(duration))
-        raise UsageError(f"no workload has {' or '.join(only or [])} in its name", known, "", 2)
+        raise InvalidInput(f"no workload has {' or '.join(only or [])} in its name", known)
     targets = _target(first), _target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
     if output_format is Format.JSON:
@@ -194,7 +194,7 @@ def _row(outcome: Outcome) -> list[str]:
 def _acks(text: str) -> int:
     known = {"all": -1, "-1": -1, "1": 1, "0": 0}
     if text not in known:
-        raise UsageError(f"acks cannot be {text!r}", "it must be all, 1 or 0", "--acks all", 2)
+        raise InvalidInput(f"acks cannot be {text!r}", "it must be all, 1 or 0", "--acks all")
     return known[text]
 
 

@@ -16,7 +16,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, option, shared
 from kcluster.cli.recovery import recoveries_shown
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, NotFound, Unhealthy
 from kcluster.model import COORDINATOR, TopicPartition, address_text
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
@@ -49,8 +49,8 @@ def check_ids(ids: list[str] | None, what: str, *, is_enough: bool = False) -> N
     """
     process_ids(ids, ())
     if not ids and not is_enough:
-        raise UsageError(
-            f"{what} needs the id of a broker", "no id was given", f"kcluster {what} 2", exit_code=2
+        raise InvalidInput(
+            f"{what} needs the id of a broker", "no id was given", f"kcluster {what} 2"
         )
 
 
@@ -77,16 +77,15 @@ def partition_state(
     tp = parse_partition(text, example)
     image = read_image(servers, control.states())
     if image is None:
-        raise UsageError("the cluster's metadata cannot be read",
+        raise Unhealthy("the cluster's metadata cannot be read",
                          "neither the coordinator nor a broker answers",
-                         "kcluster status", 10)  # fmt: skip
+                         "kcluster status")  # fmt: skip
     state = image.partition(tp)
     if state is None:
-        raise UsageError(
+        raise NotFound(
             f"there is no partition {tp}",
             f"topics: {', '.join(sorted(image.topics)) or 'none'}",
             "kcluster topic ls",
-            4,
         )
     return tp, state
 
@@ -180,9 +179,9 @@ def _followers_of(control: ControlClient, text: str) -> list[int]:
     running = {each.id for each in control.states() if each.state == "running"}
     found = [id for id in state.replicas if id != state.leader and id in running]
     if not found:
-        raise UsageError(f"{tp} has no running follower",
+        raise Unhealthy(f"{tp} has no running follower",
                          f"its replicas are on brokers {list(state.replicas)}",
-                         "kcluster status", 10)  # fmt: skip
+                         "kcluster status")  # fmt: skip
     return found
 
 

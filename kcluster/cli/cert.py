@@ -10,7 +10,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.parameters import argument
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
     from kcluster.supervisor_client.find import ClusterFile
@@ -153,11 +153,10 @@ def client(
     try:
         subject = issue_for_client(directory, name.strip(), path)
     except ValueError as error:
-        raise UsageError(
+        raise InvalidInput(
             f"{name!r} cannot be the subject of a certificate",
             str(error) or "its parts can be CN, OU, O, L, ST, C, STREET, DC and UID",
             "kcluster cert client CN=alice,OU=Dev",
-            2,
         ) from None
     output.document(str(path))
     output.note(f"its subject is {subject}")

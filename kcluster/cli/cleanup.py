@@ -14,7 +14,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import argument, option
-from kcluster.errors import EXIT_TIMED_OUT, UsageError
+from kcluster.errors import InvalidInput, TimedOut
 
 app = typer.Typer()
 """The command of this app belongs to the group `kcluster topic`."""
@@ -43,10 +43,10 @@ def cleanup(
     from kcluster.supervisor_client.find import connect
 
     if bootstrap is not None:
-        raise UsageError("--bootstrap cannot be used here",
+        raise InvalidInput("--bootstrap cannot be used here",
                          "Kafka has no request for this; its brokers look for old segments every"
                          " log.retention.check.interval.ms",
-                         "kcluster topic trim --help", 2)  # fmt: skip
+                         "kcluster topic trim --help")  # fmt: skip
     timeout_ms = milliseconds(timeout)
     topics = []
     if names:
@@ -79,9 +79,8 @@ def cleanup(
     else:
         output.note("no topics; create one with kcluster topic create NAME")
     if done.unfinished:
-        raise UsageError(
+        raise TimedOut(
             f"not everything that is due was deleted and compacted in {timeout}",
             f"broker {', '.join(map(str, done.unfinished))} is not done",
             f"kcluster topic cleanup --timeout 2m{kafka.where(cluster, None)}",
-            EXIT_TIMED_OUT,
         )

@@ -19,7 +19,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, option
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
-from kcluster.errors import EXIT_TIMED_OUT, UsageError
+from kcluster.errors import TimedOut
 from kcluster.model import counted, time_text
 
 if TYPE_CHECKING:
@@ -67,11 +67,10 @@ def advance(
     elif happened:
         output.table(["WHAT", "NAME", "RESULT"], happened)
     if done.unfinished:
-        raise UsageError(
+        raise TimedOut(
             f"the clock was moved, but not all that is due has happened in {timeout}",
             f"broker {', '.join(map(str, done.unfinished))} is not done",
             f"kcluster clock advance 0s --timeout 2m -c {cluster}",
-            EXIT_TIMED_OUT,
         )
     nothing = "" if happened else "; nothing was due"
     ahead = f"{time_text(done.ahead_ms)} ahead of the real time" if done.ahead_ms else "not moved"

@@ -17,7 +17,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.errors import EXIT_NOT_RUNNING, UsageError
+from kcluster.errors import EXIT_NOT_RUNNING, InvalidInput, UsageError
 from kcluster.model import SUPERVISOR
 from kcluster.processes.directories import free_name
 from kcluster.processes.links import forget_link
@@ -132,11 +132,10 @@ def purge(
         return
     directory, _ = recorded_cluster(cluster)
     if confirm is not None and confirm != cluster:
-        raise UsageError(
+        raise InvalidInput(
             f"--confirm {confirm} is not the name of the cluster",
             f"the cluster to delete is {cluster}; -c chooses another one",
             "kcluster ls",
-            2,
         )
     if confirm is None and not output.confirms(f"delete cluster {cluster} in {directory}?"):
         raise UsageError(

@@ -30,7 +30,7 @@ from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.consumer import Consumed
 from kcluster.command_hints import naming, quoted
-from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.files.record_json import for_terminal, json_line
 
 if TYPE_CHECKING:
@@ -144,21 +144,20 @@ def consume(
                  "--isolation-level": is_committed or None}  # fmt: skip
         consume_share.check(share, start, given, command)
     elif ack is not None or "d" in (fields or ()):
-        raise UsageError(
+        raise InvalidInput(
             f"{'%d' if ack is None else '--ack'} needs --share",
             "only a share group counts deliveries and takes acknowledgements",
-            f"{command} --share GROUP", 2,
+            f"{command} --share GROUP",
         )  # fmt: skip
     position = records.position(("end" if text is None else "start") if start is None else start)
     if template is not None and output_format is Output.JSONL:
-        raise UsageError("-f and -o jsonl exclude each other", "-f prints text, not JSON",
-                         "kcluster consume TOPIC -o jsonl", 2)  # fmt: skip
+        raise InvalidInput("-f and -o jsonl exclude each other", "-f prints text, not JSON",
+                         "kcluster consume TOPIC -o jsonl")  # fmt: skip
     if group is not None and partition:
-        raise UsageError(
+        raise InvalidInput(
             "-g and -p exclude each other",
             "the group decides which partitions this member reads",
             f"kcluster consume {' '.join(topics)} -g {quoted(group)}",
-            2,
         )
 
     _check_grep(text, group, command, ignores_case=ignores_case)
@@ -225,18 +224,16 @@ def _value_line(consumed: Consumed) -> bytes:
 def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:
     """Raise UsageError for options that make no search. `command` begins the hints."""
     if text == "" or (text is None and ignores_case):
-        raise UsageError(
+        raise InvalidInput(
             "there is no text to search for",
             "--ignore-case needs --grep" if text is None else "the text of --grep is empty",
             f"{command} --grep TEXT -e",
-            2,
         )
     if text is not None and group is not None:
-        raise UsageError(
+        raise InvalidInput(
             "-g and --grep exclude each other",
             f"group {group} would commit the records that do not match, and never get them",
             f"{command} --grep {shlex.quote(text)} -e",
-            2,
         )
 
 

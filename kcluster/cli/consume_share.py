@@ -16,7 +16,7 @@ from kcluster.client_core.places import Place
 from kcluster.client_core.share_consumer import ShareSettings
 from kcluster.client_core.share_records import Acknowledged
 from kcluster.command_hints import quoted
-from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
 
@@ -38,15 +38,15 @@ def check(group: str, start: str | None, given: Mapping[str, object], command: s
     the options in `EXCLUDED`, or None. `command` begins the hints."""
     hint = f"{command} --share {quoted(group or 'GROUP')}"
     if not group:
-        raise UsageError("--share needs the name of a group", "the name is empty", hint, 2)
+        raise InvalidInput("--share needs the name of a group", "the name is empty", hint)
     for name, why in EXCLUDED.items():
         if given[name] is not None:
-            raise UsageError(f"--share and {name} exclude each other", why, hint, 2)
+            raise InvalidInput(f"--share and {name} exclude each other", why, hint)
     if start not in (None, "start", "end"):
-        raise UsageError(
+        raise InvalidInput(
             f"--share and --from {start} exclude each other",
             "a new share group begins at start or end; `kcluster group reset` moves it",
-            f"{hint} --from start", 2,
+            f"{hint} --from start",
         )  # fmt: skip
 
 

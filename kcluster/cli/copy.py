@@ -17,7 +17,12 @@ from kcluster import quantities
 from kcluster.cli import login, options, output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, DryRun, Format, OutputFormat
 from kcluster.cli.parameters import argument, flag, option
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, UsageError
+from kcluster.errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_INTERRUPTED,
+    InvalidInput,
+    UsageError,
+)
 
 if TYPE_CHECKING:
     from kcluster.copying.request import Side
@@ -87,10 +92,10 @@ def copy(
 
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
-        raise UsageError("a copy needs a second cluster", why, EXAMPLE, EXIT_USAGE)
+        raise InvalidInput("a copy needs a second cluster", why, EXAMPLE)
     if strict and mask is None:
         why = "it checks the rules of masks, and without rules all records are copied unmasked"
-        raise UsageError("--strict needs --mask", why, "--mask FILE --strict", EXIT_USAGE)
+        raise InvalidInput("--strict needs --mask", why, "--mask FILE --strict")
     selection = Selection(
         last,
         None if since is None else _time_ms(since),
@@ -116,7 +121,7 @@ def copy(
         other = _side("--to", target, to_config, to_registry, cluster)
         if to_registry and one.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
-            raise UsageError("--to-registry needs --from-registry", why, "", EXIT_USAGE)
+            raise InvalidInput("--to-registry needs --from-registry", why)
         with Copy(one, other, request) as whole:
             plan, result = whole.plan, None
             if is_json:
@@ -167,7 +172,7 @@ def _side(flag: str, name: str | None, file: str | None, url: str | None, cluste
     from kcluster.copying.request import Side
 
     if name == "":
-        raise UsageError(f"{flag} is empty", "it needs a name or HOST:PORT", "", EXIT_USAGE)
+        raise InvalidInput(f"{flag} is empty", "it needs a name or HOST:PORT")
     if name is None and file is None:
         name = cluster
     brokers, registry = login.side(name, file, url, flag)

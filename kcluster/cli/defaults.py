@@ -30,7 +30,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from kcluster.command_hints import COMMANDS, SYNONYMS
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 PROJECT_FILE = Path("kcluster.toml")
 ENVIRONMENT = "KCLUSTER"
@@ -129,8 +129,8 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
         if name == OPTIONS and OPTIONS in known and rest:
             pairs.append(f"{'.'.join(given[len(path) + 1 :])}={_text(value)}")
         elif name in ONLY_ON_COMMAND_LINE and name in known:
-            raise UsageError(f"{file}: {'.'.join(given)} can only be set on the command line",
-                             "it deletes data", f"kcluster {path[0]} --help", 2)  # fmt: skip
+            raise InvalidInput(f"{file}: {'.'.join(given)} can only be set on the command line",
+                             "it deletes data", f"kcluster {path[0]} --help")  # fmt: skip
         elif rest or name not in known or name == OPTIONS:
             _unknown(given, len(path), file, list(known))
         else:
@@ -194,8 +194,8 @@ def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
             if not hasattr(error, "format_message"):
                 raise
             why = getattr(error, "message", str(error))
-    raise UsageError(
-        f"{file}: {'.'.join(path)} = {_text(value)}", why, "kcluster config path", 2
+    raise InvalidInput(
+        f"{file}: {'.'.join(path)} = {_text(value)}", why, "kcluster config path"
     ) from None
 
 
@@ -209,7 +209,7 @@ def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
     if keys[at] in known:
         is_value = len(keys) == at + 1
         why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
-    raise UsageError(f"{file}: unknown key {'.'.join(keys)}", why, "kcluster config --help", 2)
+    raise InvalidInput(f"{file}: unknown key {'.'.join(keys)}", why, "kcluster config --help")
 
 
 def name_variables(command: Any, path: Keys) -> None:

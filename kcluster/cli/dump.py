@@ -13,7 +13,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import Format, OutputFormat
 from kcluster.cli.parameters import argument, flag
-from kcluster.errors import EXIT_CHECK_FAILED, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, UsageError
 from kcluster.model import printable
 
 if TYPE_CHECKING:
@@ -82,23 +82,21 @@ def _check(path: Path, kind: str) -> None:
     from kcluster.files.dump import NAMES
 
     if not path.exists():
-        raise UsageError(f"there is no file {path}", "kcluster segments -o wide lists all files",
-                         "kcluster segments -o wide", 2)  # fmt: skip
+        raise InvalidInput(f"there is no file {path}", "kcluster segments -o wide lists all files",
+                         "kcluster segments -o wide")  # fmt: skip
     if not path.is_file():
-        raise UsageError(
+        raise InvalidInput(
             f"{path} is not a file",
             "it is a directory" if path.is_dir() else "it is a device, a socket or a pipe",
             f"kcluster dump-segment {shlex.quote(str(path))}/*.log"
             if path.is_dir()
             else "kcluster segments -o wide",
-            2,
         )
     if not kind:
-        raise UsageError(
+        raise InvalidInput(
             f"the kind of file cannot be told from the name {path.name}",
             f"known are {', '.join(NAMES)}",
             "kcluster segments -o wide",
-            2,
         )
 
 

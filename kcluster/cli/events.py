@@ -16,7 +16,7 @@ from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, process_ids
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
 
@@ -84,11 +84,10 @@ def events(
 
     directory, known = recorded_cluster(cluster)
     if follow and holder(directory) is None:
-        raise UsageError(
+        raise NotRunning(
             f"cluster {cluster} is not running",
             "there are no new events to wait for",
             f"kcluster events -c {cluster}",
-            3,
         )
     wanted = _filter(what, types, process_ids(broker, [each.id for each in known.brokers]), since)
     last = -1
@@ -107,11 +106,8 @@ def events(
 def _filter(what: str | None, types: str | None, brokers: list[int], since: str | None) -> Filter:
     chosen = frozenset(word.strip().lower() for word in (types or "").split(",") if word.strip())
     if unknown := sorted(chosen - TYPES.keys()):
-        raise UsageError(
-            f"there is no event type {unknown[0]!r}",
-            f"types are {', '.join(TYPES)}",
-            "--type isr",
-            2,
+        raise InvalidInput(
+            f"there is no event type {unknown[0]!r}", f"types are {', '.join(TYPES)}", "--type isr"
         )
     topic, dash, number = (what or "").rpartition("-")
     is_partition = bool(dash and topic) and number.isdigit()

@@ -21,7 +21,7 @@ from kcluster.cli.options import (
     process_ids,
 )
 from kcluster.cli.parameters import argument, flag, option, shared
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
     from kcluster.wire.faults import Fault
@@ -109,11 +109,10 @@ def link(
     from kcluster.wire.faults import LINK_EXAMPLE, parse_link
 
     if between is None:
-        raise UsageError(
+        raise InvalidInput(
             "fault link needs the two sides of a link",
             "the shell takes 1>2 for a redirection to a file, unless it is in quotes",
             LINK_EXAMPLE,
-            2,
         )
     fault = parse_link(between)
     fault = msgspec.structs.replace(

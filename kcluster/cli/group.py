@@ -26,7 +26,7 @@ from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, Group
 from kcluster.command_hints import naming
-from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 from kcluster.model import TopicPartition, counted
 
 app = typer.Typer(
@@ -44,11 +44,8 @@ Name = Annotated[str, argument("GROUP", "Name of the group.")]
 
 
 def _no_group(name: str, at: str) -> UsageError:
-    return UsageError(
-        f"there is no group {name}",
-        "no broker has a group of this name",
-        f"kcluster group ls{at}",
-        EXIT_UNKNOWN,
+    return NotFound(
+        f"there is no group {name}", "no broker has a group of this name", f"kcluster group ls{at}"
     )
 
 
@@ -305,10 +302,10 @@ def reset(
     kcluster group reset jobs --share --topic orders --to earliest
     """
     if (to is None) == (shift is None):
-        raise UsageError(
+        raise InvalidInput(
             "group reset needs either --to or --shift",
             "--to sets a position, and --shift moves the committed offset",
-            naming("group reset", name, " --to earliest --dry-run"), 2,
+            naming("group reset", name, " --to earliest --dry-run"),
         )  # fmt: skip
     target = records.position(to, "--to start") if to is not None else shift or 0
     with groups_of(cluster, bootstrap) as admin:
@@ -318,10 +315,10 @@ def reset(
             raise _no_group(name, where(cluster, bootstrap))
         if group is not None:
             if share and group.type != SHARE:
-                raise UsageError(
+                raise InvalidInput(
                     f"group {name} is not a share group",
                     f"its type is {group.type}; leave out --share, or choose another name",
-                    f"kcluster group ls{where(cluster, bootstrap)}", 2,
+                    f"kcluster group ls{where(cluster, bootstrap)}",
                 )  # fmt: skip
             share = group.type == SHARE
             refuse_active(group, naming("group members", name, where(cluster, bootstrap)))
@@ -364,10 +361,10 @@ def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]
             continue
         for index in indexes.split(","):
             if not index.strip().isdecimal():
-                raise UsageError(
+                raise InvalidInput(
                     f"--topic {text!r}: {index!r} is not a partition number",
                     "partitions are numbered from 0",
-                    f"--topic {name}:0,2", 2,
+                    f"--topic {name}:0,2",
                 )  # fmt: skip
             tp = TopicPartition(name, int(index))
             if tp not in there:

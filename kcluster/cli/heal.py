@@ -15,7 +15,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument
 from kcluster.cli.recovery import recoveries_shown
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire import control as c
@@ -66,10 +66,9 @@ def _numbers(words: list[str]) -> list[int]:
         return []
     for text in texts:
         if not (text.isascii() and text.isdigit() and len(text) < 10):
-            raise UsageError(
+            raise InvalidInput(
                 f"{text!r} is not the number of a fault",
                 "each active fault has a number, which `kcluster fault ls` shows",
                 "kcluster heal",
-                2,
             )
     return [int(text) for text in texts]

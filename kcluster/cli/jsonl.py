@@ -20,7 +20,7 @@ from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.files.encodings import odd_character
 from kcluster.wire.records import Header
 
@@ -157,7 +157,7 @@ def _headers(line: _Line) -> list[Header]:
 
 
 def _refusal(number: int, why: str) -> UsageError:
-    return UsageError(f"line {number} is not a record", why, EXAMPLE, 2)
+    return InvalidInput(f"line {number} is not a record", why, EXAMPLE)
 
 
 def _refuse_repeated(line: bytes) -> None:

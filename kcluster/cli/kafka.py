@@ -12,7 +12,7 @@ from kcluster.client.admin import GROUPS_MS, Admin, admin_for
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.client_core.results import Topic
 from kcluster.command_hints import is_local, is_saved
-from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
+from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, NotFound, UsageError
 from kcluster.model import TopicPartition, by_topic, consecutive, counted, deleted_unread
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
@@ -159,11 +159,10 @@ def _find(known: dict[str, list[int]], text: str, hint: str = "") -> tuple[str, 
         if int(index) in known[name]:
             return name, [int(index)]
         count = len(known[name])
-        raise UsageError(
+        raise NotFound(
             f"there is no partition {text}",
             f"{name} has {counted(count, 'partition')}, numbered from 0",
             f"kcluster topic describe {name}{hint}",
-            EXIT_UNKNOWN,
         )
     from kcluster.cli import records
 

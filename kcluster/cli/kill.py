@@ -33,7 +33,14 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.verdict import as_json, command_of, conclude
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_TIMED_OUT, UsageError
+from kcluster.errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_INTERRUPTED,
+    InvalidInput,
+    TimedOut,
+    Unhealthy,
+    UsageError,
+)
 from kcluster.model import NO_LEADER, counted, output_id
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
@@ -122,24 +129,23 @@ def kill_broker(
     if pause_followers:
         others = ids or random_one or coordinator or power_loss or check or times > 1
         if leader_of is None or others or number != "KILL" or wait.lower() != "none":
-            raise UsageError("--pause-followers needs --leader-of, and no other broker or wait",
+            raise InvalidInput("--pause-followers needs --leader-of, and no other broker or wait",
                              "it kills one leader, and waits until that is back",
-                             "kcluster kill-broker --leader-of orders-0 --pause-followers",
-                             2)  # fmt: skip
+                             "kcluster kill-broker --leader-of orders-0 --pause-followers")  # fmt: skip
         return _kill_ahead(cluster, leader_of, restart_after, milliseconds(timeout), output_format)
     if number not in SIGNALS:
-        raise UsageError(f"unknown value for --signal: {signal_name}",
+        raise InvalidInput(f"unknown value for --signal: {signal_name}",
                          "valid values are KILL, TERM and INT",
-                         "kcluster kill-broker 2 --signal TERM", 2)  # fmt: skip
+                         "kcluster kill-broker 2 --signal TERM")  # fmt: skip
     if power_loss and number != "KILL":
-        raise UsageError("--power-loss and --signal cannot be used together",
+        raise InvalidInput("--power-loss and --signal cannot be used together",
                          "a power failure leaves no time for a clean shutdown",
-                         "kcluster kill-broker 2 --power-loss", 2)  # fmt: skip
+                         "kcluster kill-broker 2 --power-loss")  # fmt: skip
     wait = wait.lower()
     if wait not in WAITS:
-        raise UsageError(f"unknown value for --wait: {wait}",
+        raise InvalidInput(f"unknown value for --wait: {wait}",
                          f"valid values are {', '.join(WAITS)}",
-                         "kcluster kill-broker 2 --wait elected", 2)  # fmt: skip
+                         "kcluster kill-broker 2 --wait elected")  # fmt: skip
     restart_after_ms = RESTART_MS if wait == "recovered" else None
     plan = KillPlan(
         signal.Signals[f"SIG{number}"],
@@ -204,9 +210,9 @@ def _kill_ahead(
     if output_format is Format.JSON:
         output.json({"schema": 1, **msgspec.structs.asdict(happened)})
     if happened.lost < 0:
-        raise UsageError(
+        raise TimedOut(
             f"broker {happened.killed} was not back in sync within {output.duration(timeout_ms)}",
-            "", f"kcluster status -c {cluster}", EXIT_TIMED_OUT,
+            "", f"kcluster status -c {cluster}",
         )  # fmt: skip
     return 0
 
@@ -270,12 +276,11 @@ class _Run(msgspec.Struct, kw_only=True):
             return EXIT_INTERRUPTED
         last = self.kills[-1]
         if not kills.is_finished(last, self.plan.until):
-            raise UsageError(
+            raise TimedOut(
                 f"the step {self.plan.until!r} was not reached within"
                 f" {output.duration(self.plan.timeout_ms)}",
                 f"the last step was {last.reached()}",
                 f"kcluster status -c {cluster}",
-                EXIT_TIMED_OUT,
             )
         return report.exit_code if report is not None else 0
 
@@ -443,7 +448,7 @@ def _leader_of(control: ControlClient, servers: BusClient, text: str) -> int:
     """
     tp, state = partition_state(control, servers, text, "kcluster kill-broker --leader-of orders-0")
     if state.leader == NO_LEADER:
-        raise UsageError(f"{tp} has no leader",
+        raise Unhealthy(f"{tp} has no leader",
                          "no broker with a replica that may lead is running",
-                         "kcluster status", 10)  # fmt: skip
+                         "kcluster status")  # fmt: skip
     return state.leader

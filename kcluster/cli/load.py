@@ -23,7 +23,7 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import handling
 from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, show
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
     from kcluster.chaos.load import Load
@@ -124,22 +124,20 @@ def load(
         has_share_group=share,
     )
     if transactions and (acks is not Acks.ALL or not idempotent):
-        raise UsageError(
+        raise InvalidInput(
             "--transactions needs --acks all and --idempotent",
             "otherwise a committed transaction could lack records, or have them twice",
             "kcluster load --transactions",
-            2,
         )
     if share and group is not None:
-        raise UsageError(
+        raise InvalidInput(
             "--share and --group exclude each other",
             "the load makes a share group of its own, because it has to know all members",
             "kcluster load --share",
-            2,
         )
     if (share or group is not None) and not plan.readers:
         name = "--share" if share else "--group"
-        raise UsageError(f"{name} needs readers", "--readers is 0", "--readers 2", 2)
+        raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
     reach = Reach(cluster, bootstrap, login.target(cluster, bootstrap))
     made = Load(plan, reach, command_of(context))
     with waiting.shown():

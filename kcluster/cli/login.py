@@ -17,7 +17,7 @@ import typer
 
 from kcluster import command_hints
 from kcluster.cli.parameters import flag, option
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
@@ -132,7 +132,7 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
         return of_cluster(cluster, url, target(cluster, None).security, given)
     if given:
         what = f"--{next(iter(given)).replace('_', '-')} needs --registry"
-        raise UsageError(what, "no schema registry is known", "--registry URL", EXIT_USAGE)
+        raise InvalidInput(what, "no schema registry is known", "--registry URL")
     return None
 
 
@@ -146,7 +146,7 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
         hint = "kcluster down && kcluster up --schema-registry"
         raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
     why = "brokers do not know the address of a registry"
-    raise UsageError("no schema registry is named", why, "--registry URL", EXIT_USAGE)
+    raise InvalidInput("no schema registry is named", why, "--registry URL")
 
 
 class NewName(NamedTuple):
@@ -162,7 +162,7 @@ def new_name(save: str | None, save_read_only: str | None) -> NewName | None:
         return None if save is None else NewName(save, is_read_only=False)
     if save is not None:
         why = "a command saves one name"
-        raise UsageError("--save cannot be used with --save-read-only", why, "", EXIT_USAGE)
+        raise InvalidInput("--save cannot be used with --save-read-only", why)
     return NewName(save_read_only, is_read_only=True)
 
 
@@ -177,7 +177,7 @@ def external(
             saving = "save-read-only" if new and new.is_read_only else "save"
             name = next(iter(_given), saving).replace("_", "-")
             why = "a cluster of this machine has a name, and is shown without a sign-in"
-            raise UsageError(f"--{name} needs --bootstrap", why, "-b HOST:PORT", EXIT_USAGE)
+            raise InvalidInput(f"--{name} needs --bootstrap", why, "-b HOST:PORT")
         return cluster, None
     to = target(cluster, bootstrap)
     if new is not None:
@@ -217,7 +217,7 @@ def side(
     settings = _settings(file) if file else {}
     if name is None and not (address := settings.get(properties.BOOTSTRAP)):
         why = "the command does not know to which Kafka it has to connect"
-        raise UsageError(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT", EXIT_USAGE)
+        raise InvalidInput(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT")
     if file:
         to = Target(address, None if address else name, properties.security(settings, file))
     else:
@@ -249,7 +249,7 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
     name = new.name
     if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
         why = "it is that of a cluster of this machine, or the default one"
-        raise UsageError(f"the name {name} is taken", why, "kcluster ls", EXIT_USAGE)
+        raise InvalidInput(f"the name {name} is taken", why, "kcluster ls")
     if not new.is_read_only:
         saved.refuse_read_only(name, "--save", f"kcluster forget -c {name}")
         if to.is_read_only:
@@ -268,7 +268,7 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
     for key in [key for key in values if key.endswith(("ca", "password_file", "client_config"))]:
         if not (path := Path(values[key]).expanduser().absolute()).is_file():
             why = f"a saved name remembers where a file is, and {values[key]} is no regular file"
-            raise UsageError(f"--{key.replace('_', '-')} cannot be saved", why, "", EXIT_USAGE)
+            raise InvalidInput(f"--{key.replace('_', '-')} cannot be saved", why)
         values[key] = str(path)
     file = find.saved_file(name)
     file.parent.mkdir(parents=True, exist_ok=True)
@@ -339,11 +339,10 @@ def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Ta
         security = replace(security, has_tls=has_tls, ca=ca or security.ca)
         return Target(bootstrap, security=security)
     if user and not password:
-        raise UsageError(
+        raise InvalidInput(
             "--user needs --password-file",
             "kcluster knows only the passwords of users that it has made",
             f"--user {command_hints.quoted(user)} --password-file FILE",
-            EXIT_USAGE,
         )
     security = ClientSecurity(has_tls=has_tls, ca=ca, user=user, password=password)
     return Target(bootstrap, security=security)
@@ -356,11 +355,9 @@ def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) ->
 
     if len(given) > 1:
         other = next(name for name in given if name != "client_config").replace("_", "-")
-        raise UsageError(
+        raise InvalidInput(
             f"--{other} cannot be used with --client-config",
             "the file has all settings of security",
-            "",
-            EXIT_USAGE,
         )
     file = given["client_config"]
     with waiting.shown():
@@ -393,9 +390,8 @@ def _password(given: Mapping[str, Any]) -> str:
     if path is None:
         return ""
     if "user" not in given:
-        raise UsageError(
+        raise InvalidInput(
             "--password-file needs --user", "a password belongs to a user", "--user NAME",
-            EXIT_USAGE,
         )  # fmt: skip
     from kcluster.supervisor_client.passwords import given_password
 

@@ -11,7 +11,7 @@ from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
-from kcluster.errors import UsageError
+from kcluster.errors import NotFound
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
 
@@ -46,11 +46,10 @@ def logs(
     names = [f"broker-{name}" if name.isdigit() else name for name in who or valid]
     for name in names:
         if name not in valid:
-            raise UsageError(
+            raise NotFound(
                 f"there is no log of {name}",
                 f"there are logs of {', '.join(valid)}",
                 "kcluster logs",
-                4,
             )
     tails = [_Tail(directory / "logs" / f"{name}.log", name) for name in names]
     found = sorted((line for tail in tails for line in tail.read()), key=lambda line: line[0])

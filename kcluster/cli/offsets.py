@@ -23,7 +23,7 @@ from kcluster.client.trimming import REASONS, first_kept
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP, delete_records
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Offset, Topic
-from kcluster.errors import EXIT_UNHEALTHY, ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
 from kcluster.model import TopicPartition
 
 app = typer.Typer()
@@ -104,9 +104,9 @@ def _position(text: str, example: str, *places: Place) -> From:
     found = records.position(text, example)
     if found.place not in places:
         known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
-        raise UsageError(f"{text!r} cannot be used here",
+        raise InvalidInput(f"{text!r} cannot be used here",
                          f"it must be {' or '.join(known[place] for place in places)}",
-                         example, 2)  # fmt: skip
+                         example)  # fmt: skip
     return found
 
 
@@ -138,10 +138,9 @@ def _reading_offsets(topic: str) -> Iterator[None]:
     try:
         yield
     except ApiError as error:
-        raise UsageError(
+        raise Unhealthy(
             f"the offsets of topic {topic} could not be read",
             f"{error.code.name}: {error}", "kcluster status",
-            EXIT_UNHEALTHY,
         ) from None  # fmt: skip
 
 
@@ -171,11 +170,10 @@ def trim(
     with kafka.admin_of(cluster, bootstrap) as admin:
         topic, partitions = kafka.find_topic(admin, name, kafka.where(cluster, bootstrap))
         if position.place is Place.OFFSET and len(partitions) > 1:
-            raise UsageError(
+            raise InvalidInput(
                 f"--before {before} needs a single partition",
                 f"{name} has {len(partitions)} partitions, and each has its own offsets",
                 f"kcluster topic trim {name}-0 --before {before}",
-                2,
             )
         with _reading_offsets(topic.name):
             wanted = first_kept(

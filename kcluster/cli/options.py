@@ -10,7 +10,7 @@ from typing import Annotated
 from kcluster.cli import login
 from kcluster.cli.numbers import milliseconds, whole
 from kcluster.cli.parameters import shared
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.model import COORDINATOR, TopicPartition, process_meant
 
 __all__ = ["milliseconds"]
@@ -104,11 +104,8 @@ def broker_ids(texts: list[str] | None) -> list[int]:
         for part in text.split(","):
             number = part.strip().removeprefix("broker-")
             if not number.isdigit():
-                raise UsageError(
-                    f"{part!r} is not a broker id",
-                    "a broker id is a number",
-                    "kcluster status",
-                    2,
+                raise InvalidInput(
+                    f"{part!r} is not a broker id", "a broker id is a number", "kcluster status"
                 )
             ids.append(int(number))
     return list(dict.fromkeys(ids))
@@ -133,11 +130,8 @@ def parse_partition(text: str, example: str) -> TopicPartition:
     """Parse "orders-0". The partition need not exist. Raises UsageError for any other form."""
     topic, _, number = text.rpartition("-")
     if not topic or not number.isdecimal():
-        raise UsageError(
-            f"{text!r} does not name a partition",
-            "a partition is written as TOPIC-NUMBER",
-            example,
-            2,
+        raise InvalidInput(
+            f"{text!r} does not name a partition", "a partition is written as TOPIC-NUMBER", example
         )
     return TopicPartition(topic, int(number))
 
@@ -146,11 +140,10 @@ def rack_names(text: str, example: str) -> list[str]:
     """Parse "a,b,c"; "" gives no racks. Raises UsageError when a name is empty."""
     names = [name.strip() for name in text.split(",")] if text else []
     if not all(names):
-        raise UsageError(
+        raise InvalidInput(
             f"{text!r} contains an empty rack name",
             "rack names are separated by single commas",
             example,
-            2,
         )
     return names
 
@@ -161,11 +154,10 @@ def settings(texts: list[str] | None, *, option: str = "-X") -> dict[str, str]:
     for text in texts or []:
         key, equals, value = text.partition("=")
         if not equals or not key:
-            raise UsageError(
+            raise InvalidInput(
                 f"{option} {text!r} is not key=value",
                 "it has no =, or no key before the =",
                 f"{option} {key or 'log.segment.bytes'}=VALUE",
-                2,
             )
         pairs[key.strip()] = value.strip()
     return pairs
@@ -182,9 +174,8 @@ def new_topic(text: str) -> tuple[str, int, int]:
         if name and len(counts) <= 2 and all(count > 0 for count in counts):
             partitions, replicas = (*counts, -1, -1)[:2]
             return name, partitions, replicas
-    raise UsageError(
+    raise InvalidInput(
         f"--topic {text!r} is not NAME[:PARTITIONS[:REPLICAS]]",
         "PARTITIONS and REPLICAS are numbers, at least 1",
         "--topic orders:6:3",
-        2,
     )

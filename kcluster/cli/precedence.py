@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 
 from kcluster import command_hints
 from kcluster.cli import defaults, login, output
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 
 class Place(enum.IntEnum):
@@ -210,10 +210,9 @@ def _of_copy(given: Options) -> set[str]:
         unused |= _of_choice(given, side._replace(names=(*side.names, "cluster")))
         unused |= _later(given, "cluster", (side.file,))
     elif later and not free and cluster.place is Place.COMMAND_LINE:
-        raise UsageError(
+        raise InvalidInput(
             f"-c {cluster.value} could be the source or the target",
             "config files or variables name both of them",
             f"--from {cluster.value}, or --to {cluster.value}",
-            EXIT_USAGE,
         )
     return unused - {"cluster"}

@@ -26,7 +26,7 @@ from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.sender import Sender
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
-from kcluster.errors import ApiError, UsageError
+from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.files import encodings
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
@@ -245,9 +245,9 @@ def _note_subject(topic: str, cluster: str, bootstrap: str | None, url: str | No
 def _timeout_ms(option: str, text: str) -> int:
     timeout_ms = milliseconds(text)
     if not 0 < timeout_ms <= TIMEOUT_MS_MAX:
-        raise UsageError(
+        raise InvalidInput(
             f"{option} cannot be {text}", "it must be at least 1ms and at most 24d",
-            f"{option} 10s", 2,
+            f"{option} 10s",
         )  # fmt: skip
     return timeout_ms
 
@@ -257,15 +257,15 @@ def _check_transaction(
 ) -> None:
     """UsageError for options that exclude each other."""
     if transaction is None and aborts:
-        raise UsageError(
+        raise InvalidInput(
             "--abort needs --transaction", "records without a transaction cannot be aborted",
-            "--transaction ID --abort", 2,
+            "--transaction ID --abort",
         )  # fmt: skip
     if transaction is not None and not (acks is Acks.ALL and is_idempotent):
-        raise UsageError(
+        raise InvalidInput(
             "--transaction needs --acks all and --idempotence",
             "otherwise a committed record could be lost or stored twice",
-            "leave out --acks and --no-idempotence", 2,
+            "leave out --acks and --no-idempotence",
         )  # fmt: skip
 
 
@@ -284,12 +284,10 @@ def _parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
             if not line.strip():
                 return None
             shown = line[:60].decode("utf-8", "replace")
-            raise UsageError(
+            raise InvalidInput(
                 f"line {number} has no {delimiter.decode('utf-8', 'replace')!r} between key and"
                 " value",
                 f"the line is {shown!r}",
-                "",
-                2,
             )
         return Input(number, value, key)
 
@@ -308,7 +306,7 @@ def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> 
     if not delimiter or b"\n" in delimiter:
         why = "it must not be empty or contain a newline"
     if why:
-        raise UsageError(f"-K {text!r} cannot be used here", why, "-K '\\t'", 2)
+        raise InvalidInput(f"-K {text!r} cannot be used here", why, "-K '\\t'")
     return delimiter
 
 
@@ -317,6 +315,6 @@ def _headers(texts: list[str]) -> list[Header]:
     for text in texts:
         name, equals, value = text.partition("=")
         if not name or not equals:
-            raise UsageError(f"-H {text!r} is not NAME=VALUE", "", "-H source=test", 2)
+            raise InvalidInput(f"-H {text!r} is not NAME=VALUE", "", "-H source=test")
         headers.append((name, os.fsencode(value)))
     return headers

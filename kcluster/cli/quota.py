@@ -21,7 +21,7 @@ from kcluster.core.metadata.quotas import (
     Entity,
     entity_of,
 )
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 app = typer.Typer(
     name="quota",
@@ -154,8 +154,8 @@ def set_(
     }
     given = {key: value for key, value in values.items() if value is not None}
     if not given:
-        raise UsageError(
-            "no quota is given", "--produce, --consume or --request is required", EXAMPLE, 2
+        raise InvalidInput(
+            "no quota is given", "--produce, --consume or --request is required", EXAMPLE
         )
     _alter(cluster, entity, given, [])
     quotas = ", ".join(f"{_LABELS[key]} {_figure(key, value)}" for key, value in given.items())
@@ -207,20 +207,18 @@ def _entity(
 ) -> Entity:
     twice = (default and client_id is not None) or (default_user and user is not None)
     if twice or "" in (client_id, user):
-        raise UsageError(
+        raise InvalidInput(
             "the client or user is not clear",
             "--client-id and --default exclude each other, as do --user and --default-user"
             if twice
             else "a name is empty",
             example,
-            2,
         )
     if not (default or default_user or client_id or user):
-        raise UsageError(
+        raise InvalidInput(
             "no client or user is given",
             "--client-id, --user, --default or --default-user is required",
             example,
-            2,
         )
     return entity_of(
         None if default_user else user or "",
@@ -242,11 +240,10 @@ def _percentage(text: str | None) -> float | None:
     except ValueError:
         share = -1
     if not 0 < share < 1e6:
-        raise UsageError(
+        raise InvalidInput(
             f"--request {text!r} is not a percentage",
             "it must be a number such as 50 or 12.5",
             EXAMPLE,
-            2,
         )
     return share
 

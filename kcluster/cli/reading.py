@@ -17,7 +17,7 @@ from kcluster.cli.signal_handlers import handling
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import Consumed, From, Place
 from kcluster.client_core.exchange import Patience
-from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, NotFound
 from kcluster.model import counted
 
 WAIT_FOR_TOPIC = Patience(topic_ms=1 << 50)
@@ -183,11 +183,10 @@ class Reading:
             hint = "topic ls" if command_hints.is_saved() else f"topic create {topic}"
             if near:
                 hint = f"consume {near[0]} --from start -e"
-            raise UsageError(
+            raise NotFound(
                 f"there is no topic {topic}",
                 f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION",
                 f"kcluster {hint}{self.at}",
-                EXIT_UNKNOWN,
             )
 
     def has_topics(self, consumer: Consumer) -> bool:

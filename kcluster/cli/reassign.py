@@ -23,7 +23,12 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import argument, flag, option
-from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, UsageError
+from kcluster.errors import (
+    InvalidInput,
+    NotFound,
+    TimedOut,
+    UsageError,
+)
 from kcluster.model import TopicPartition, counted
 
 if TYPE_CHECKING:
@@ -86,18 +91,16 @@ def reassign(
     modes = [bool(to or from_broker), balance, file is not None, cancel, status]
     is_plan = any(modes[:3]) or replicas is not None
     if sum(modes) > 1:
-        raise UsageError(
+        raise InvalidInput(
             "these options of reassign cannot be used together",
             "use only one of --to/--from-broker, --balance, -f, --cancel and --status",
             "kcluster reassign --help",
-            2,
         )
     if not (is_plan or cancel or status or wait) and throttle is None:
-        raise UsageError(
+        raise InvalidInput(
             "reassign needs to know where the replicas shall go",
             "none of --to, --from-broker, --replicas, --balance and -f is given",
             "kcluster reassign --balance --dry-run",
-            2,
         )
     rate = throttle_rate(throttle)
     with working(cluster) as work:
@@ -176,8 +179,8 @@ def _read(file: Path) -> dict[TopicPartition, list[int]]:
     try:
         return from_json(file.read_bytes(), str(file))
     except OSError as error:
-        raise UsageError(
-            f"cannot read {file}", error.strerror or "", "kcluster reassign --help", 2
+        raise InvalidInput(
+            f"cannot read {file}", error.strerror or "", "kcluster reassign --help"
         ) from None
 
 
@@ -204,11 +207,10 @@ def _partitions(image: ClusterImage, texts: list[str], cluster: str) -> list[Top
 
 def _unknown(text: str, image: ClusterImage, cluster: str) -> UsageError:
     names = ", ".join(sorted(image.topics)[:10]) or "none"
-    return UsageError(
+    return NotFound(
         f"there is no topic or partition {text}",
         f"topics of cluster {cluster}: {names}",
         f"kcluster topic ls -c {cluster}",
-        EXIT_UNKNOWN,
     )
 
 
@@ -221,11 +223,10 @@ def _checked_brokers(image: ClusterImage, ids: list[int], cluster: str) -> list[
 
 
 def no_broker(id: int, known: Iterable[int], cluster: str) -> UsageError:
-    return UsageError(
+    return NotFound(
         f"no broker {id} in cluster {cluster}",
         f"its brokers are {', '.join(map(str, sorted(known)))}",
         f"kcluster status -c {cluster}",
-        EXIT_UNKNOWN,
     )
 
 
@@ -417,9 +418,9 @@ def follow(
                 brokers = ", ".join(map(str, first.adding or first.replicas))
                 why = f"{first.topic}-{first.partition} waits until these are in sync: {brokers}"
             took = output.duration(timeout_ms)
-            raise UsageError(
+            raise TimedOut(
                 f"{counted(len(ongoing), 'partition')} not yet reassigned after {took}", why,
-                f"kcluster reassign --wait -c {cluster}, or --cancel", EXIT_TIMED_OUT,
+                f"kcluster reassign --wait -c {cluster}, or --cancel",
             )  # fmt: skip
         time.sleep(POLL_S)
     bar.end()

@@ -13,7 +13,7 @@ from kcluster.client.driver import Transport
 from kcluster.client.positions import position
 from kcluster.client_core.consumer import Consumed
 from kcluster.core.metadata.topic_names import topic_name_problem
-from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
+from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 
 __all__ = ["position"]
 
@@ -33,15 +33,10 @@ def refusal(code: ErrorCode, message: str, topic: str, at: str) -> UsageError:
     """The error to show for a broker's error code. `at`: the result of `kafka.where`, for hints."""
     match code:
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if "partitions 0 to" in message:
-            return UsageError(
-                message, code.name, f"kcluster topic describe {topic}{at}", EXIT_UNKNOWN
-            )
+            return NotFound(message, code.name, f"kcluster topic describe {topic}{at}")
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.LEADER_NOT_AVAILABLE:
-            return UsageError(
-                f"there is no topic {topic}",
-                code.name,
-                f"kcluster topic create {topic}{at}",
-                EXIT_UNKNOWN,
+            return NotFound(
+                f"there is no topic {topic}", code.name, f"kcluster topic create {topic}{at}"
             )
         case ErrorCode.INVALID_TOPIC_EXCEPTION if topic_name_problem(topic) is None:
             return UsageError(
@@ -50,11 +45,9 @@ def refusal(code: ErrorCode, message: str, topic: str, at: str) -> UsageError:
                 f"kcluster topic create {topic}{at}, which says what is wrong",
             )
         case ErrorCode.INVALID_TOPIC_EXCEPTION:
-            return UsageError(
+            return InvalidInput(
                 f"{topic!r} is not a valid topic name",
                 "a name has up to 249 letters, digits, '.', '_' and '-'",
-                "",
-                2,
             )
         case ErrorCode.MESSAGE_TOO_LARGE | ErrorCode.RECORD_LIST_TOO_LARGE:
             return UsageError(
@@ -129,11 +122,10 @@ def format_of(template: str) -> list[str | bytes]:
         elif piece in "tpoksTKShd":
             parts.append(piece)
         else:
-            raise UsageError(
+            raise InvalidInput(
                 f"the format has an unknown field %{piece}",
                 "known fields are %t %p %o %k %s %T %h %K %S %d %%",
                 "kcluster consume TOPIC -f '%p %o %k %s\\n'",
-                2,
             )
     return parts
 

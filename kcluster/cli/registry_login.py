@@ -17,7 +17,7 @@ from typing import Any, Final
 from kcluster.client import properties
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry, split_url
 from kcluster.supervisor_client.passwords import given_password
 
@@ -57,7 +57,7 @@ def _with_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientS
         return replace(security, user=user, password=password, mechanism="", token_file="")
     if user or file:
         what = "--registry-user and --registry-password-file need each other"
-        raise UsageError(what, "signing in needs a user and a password", "", EXIT_USAGE)
+        raise InvalidInput(what, "signing in needs a user and a password")
     return security
 
 
@@ -75,5 +75,5 @@ def _from_file(settings: Mapping[str, str], file: str) -> ClientSecurity:
         return security
     if not (user and password):
         what = f"{file}: basic.auth.user.info cannot be followed"
-        raise UsageError(what, "it has to be USER:PASSWORD", "", EXIT_USAGE)
+        raise InvalidInput(what, "it has to be USER:PASSWORD")
     return replace(security, user=user, password=password)

@@ -23,7 +23,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import argument, option
-from kcluster.errors import ErrorCode, UsageError
+from kcluster.errors import ErrorCode, InvalidInput, UsageError
 from kcluster.model import TopicPartition, counted
 
 if TYPE_CHECKING:
@@ -61,11 +61,10 @@ def remove_broker(
 
     chosen = broker_ids([id])
     if len(chosen) != 1:
-        raise UsageError(
+        raise InvalidInput(
             f"remove-broker {id} names several brokers",
             "brokers are removed one at a time, because the others take over their replicas",
             f"kcluster remove-broker {chosen[0]}",
-            2,
         )
     [broker] = chosen
     with reassign.working(cluster) as work, connect(cluster) as control:

@@ -27,7 +27,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.recovery import recoveries_shown
-from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNHEALTHY, UsageError
+from kcluster.errors import TimedOut, Unhealthy
 from kcluster.observe.composing import read_image
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
@@ -86,11 +86,10 @@ def _check_all_running(control: ControlClient, cluster: str) -> None:
     """
     for info in control.describe().processes:
         if info.state.id >= 0 and info.state.state != "running":
-            raise UsageError(
+            raise Unhealthy(
                 f"broker {info.state.id} is {info.state.state}",
                 "a rolling restart needs all brokers to be running",
                 f"kcluster start-broker {info.state.id} -c {cluster}",
-                EXIT_UNHEALTHY,
             )
 
 
@@ -128,11 +127,10 @@ def _await_in_sync(
         if not missing:
             return
         if time.monotonic() >= deadline:
-            raise UsageError(
+            raise TimedOut(
                 f"not all replicas are in sync after {output.duration(timeout_ms)}",
                 missing,
                 "kcluster status",
-                EXIT_TIMED_OUT,
             )
         time.sleep(POLL_S)
 

@@ -26,7 +26,7 @@ import msgspec
 
 from kcluster.cli.numbers import milliseconds
 from kcluster.cli.options import parse_partition
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.files.encodings import decoded
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
@@ -121,11 +121,10 @@ def path_of(name: str) -> Path:
         if path.is_file() and (path == Path(name) or path.stem == plain):
             return path
     names = ", ".join(sorted(each.stem for each in SHIPPED.glob("*.toml")))
-    raise UsageError(
+    raise InvalidInput(
         f"there is no scenario {name!r}",
         f"it is neither a file nor one of {names}",
         "kcluster chaos ls",
-        EXIT_USAGE,
     )
 
 
@@ -147,9 +146,7 @@ def read(path: Path) -> Scenario:
 
 
 def _mistake(path: Path, why: str) -> UsageError:
-    return UsageError(
-        f"{path} is not a scenario", why, "kcluster chaos show kill-leader", EXIT_USAGE
-    )
+    return InvalidInput(f"{path} is not a scenario", why, "kcluster chaos show kill-leader")
 
 
 def _check(scenario: Scenario) -> None:

@@ -22,7 +22,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.command_hints import naming, quoted
-from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, NotFound
 from kcluster.model import printable
 from kcluster.registry.client import Entry, Refused, RegistryClient
 from kcluster.registry.errors import Code
@@ -104,7 +104,7 @@ def show(
     """
     if (subject, version) != (None, None) if id is not None else not subject:
         why = "it needs either a subject, which may have a --version, or an --id"
-        raise UsageError("the schema is not clear", why, "kcluster schema ls", EXIT_USAGE)
+        raise InvalidInput("the schema is not clear", why, "kcluster schema ls")
     more: dict[str, Any] = {}
     with login.required_registry(cluster, bootstrap, registry) as client:
         if subject:
@@ -195,7 +195,7 @@ def check(
         results, earlier = compare(files, against, level, subject, kind, output.note)
     elif level is not None:
         why = "a registry applies the level of each subject"
-        raise UsageError("--level needs --against", why, "kcluster schema config", EXIT_USAGE)
+        raise InvalidInput("--level needs --against", why, "kcluster schema config")
     else:
         with login.required_registry(cluster, bootstrap, registry) as client:
             found = CheckedFiles(client, files, subject, kind)
@@ -266,7 +266,7 @@ def delete(
                     break
                 if refusal.code in SOFT_DELETED:
                     what, why = f"{name} is soft-deleted already", "--permanent also removes ids"
-                    raise UsageError(what, why, "kcluster schema ls", EXIT_UNKNOWN) from None
+                    raise NotFound(what, why, "kcluster schema ls") from None
                 find_version(client, subject, version)  # Its error names what exists.
                 raise
     if output_format is Format.JSON:
@@ -296,7 +296,7 @@ def config(
     level = None if level is None else _level(level, LEVELS)
     if level and reset:
         why = "one sets the level, and the other removes it"
-        raise UsageError("--level cannot be used with --reset", why, "", EXIT_USAGE)
+        raise InvalidInput("--level cannot be used with --reset", why)
     with login.required_registry(cluster, bootstrap, registry) as client:
         if subject and level and subject not in client.subjects():
             output.note(f"there is no subject {subject} yet; its versions will have this level")
@@ -317,13 +317,13 @@ def _ensure_named(subject: str | None) -> None:
     """An unset variable of a script must not turn a request into one for the whole registry."""
     if subject is not None and not subject.strip():
         why = "a subject has a name, such as orders-value"
-        raise UsageError("the subject is empty", why, "kcluster schema ls", EXIT_USAGE)
+        raise InvalidInput("the subject is empty", why, "kcluster schema ls")
 
 
 def _level(text: str, levels: Sequence[str]) -> str:
     if (level := text.upper().replace("-", "_")) not in levels:
         why = f"it has to be one of {', '.join(levels)}"
-        raise UsageError(f"--level {text!r} cannot be used", why, "--level BACKWARD", EXIT_USAGE)
+        raise InvalidInput(f"--level {text!r} cannot be used", why, "--level BACKWARD")
     return level
 
 
@@ -350,7 +350,7 @@ def _verdict(
 def _ensure_one_file(paths: list[Path], subject: str | None) -> None:
     if subject is not None and (not subject or len(paths) > 1 or paths[0].is_dir()):
         why = "it needs a name, and exactly one file"
-        raise UsageError("--subject cannot be used here", why, "", EXIT_USAGE)
+        raise InvalidInput("--subject cannot be used here", why)
 
 
 def _fields(entry: Entry) -> dict[str, Any]:
@@ -380,4 +380,4 @@ def find_version(client: RegistryClient, subject: str, version: int | None = Non
             why = similar and f"similar names: {similar}"
         else:
             raise
-    raise UsageError(what, printable(why), hint, EXIT_UNKNOWN)
+    raise NotFound(what, printable(why), hint)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.cli import output
 from kcluster.client_core.places import Consumed
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput
 from kcluster.files.record_json import json_line
 from kcluster.model import printable
 from kcluster.registry import values
@@ -69,7 +69,7 @@ def encoding_parser(
     for part, (name, message) in schemas.items():
         if not name and (name, message) != (None, None):
             option = "--key-schema" if part == "key" else "--schema"
-            raise UsageError(f"{option} needs a subject or a file", "", "", EXIT_USAGE)
+            raise InvalidInput(f"{option} needs a subject or a file")
     encoders = [
         _Encoder(client, topic, part, name, message or "")
         for part, (name, message) in schemas.items()
@@ -114,7 +114,7 @@ class _Encoder:
         entry = find_version(client, name, version)
         if message and entry.type is not SchemaType.PROTOBUF:
             why = f"only Protobuf has message types, and the type of {name} is {entry.type}"
-            raise UsageError(f"there is no message type {message}", why, "", EXIT_USAGE)
+            raise InvalidInput(f"there is no message type {message}", why)
         self._id = entry.id or 0
         self._schema, _ = client.parsed(entry)
 
@@ -142,4 +142,4 @@ class _Encoder:
         if content.lstrip()[:1] not in (b"{", b"[", b'"'):
             with contextlib.suppress(InvalidValue, UnicodeError):
                 return values.encode(self._schema, self._id, content.decode(), self._message)
-        raise UsageError(printable(what), printable(why), "", EXIT_USAGE)
+        raise InvalidInput(printable(what), printable(why))

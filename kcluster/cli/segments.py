@@ -11,7 +11,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, process_ids
 from kcluster.cli.parameters import argument, option
-from kcluster.errors import EXIT_UNKNOWN, UsageError
+from kcluster.errors import NotFound
 from kcluster.model import COORDINATOR, output_id
 
 if TYPE_CHECKING:
@@ -94,11 +94,10 @@ def _wanted(
 
     for id in brokers:
         if id not in (COORDINATOR, *known_ids):
-            raise UsageError(
+            raise NotFound(
                 f"there is no broker {id}",
                 f"brokers are {', '.join(map(str, known_ids))}",
                 f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}",
-                EXIT_UNKNOWN,
             )
     is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
     looked_at = brokers or ([COORDINATOR] if is_metadata else known_ids)
@@ -106,11 +105,10 @@ def _wanted(
     found = [(tp, id) for tp, id in there if what is None or what in (tp.topic, str(tp))]
     if what is not None and not found:
         topics = sorted({tp.topic for tp, _ in there})
-        raise UsageError(
+        raise NotFound(
             f"there is no replica of {what}",
             f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions",
             f"kcluster segments -c {cluster}",
-            EXIT_UNKNOWN,
         )
     return sorted(found)
 

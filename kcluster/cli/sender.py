@@ -20,7 +20,7 @@ from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
 from kcluster.command_hints import naming
-from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.model import counted
 from kcluster.wire.records import Header
 
@@ -196,16 +196,16 @@ class Sender:
             why = f"line {self._failed.number}: {why}"
             size = len(self._failed.value or b"") + len(self._failed.key or b"")
             hint = hint.replace("bytes=...", f"bytes={size + BATCH_OVERHEAD_BYTES}")
-        raise UsageError(problem.what, why, hint, problem.exit_code) from None
+        raise problem.reworded(why=why, hint=hint) from None
 
     def _transaction_failed(self, problem: ApiError) -> UsageError:
         """The error for a transaction that could not begin or was not committed. The message of
         `problem` says what has become of it."""
         if problem.code is ErrorCode.INVALID_TRANSACTION_TIMEOUT:
-            return UsageError(
+            return InvalidInput(
                 "the cluster allows no transaction with this timeout",
                 "it is longer than the setting transaction.max.timeout.ms of the brokers",
-                "--transaction-timeout 1m", 2,
+                "--transaction-timeout 1m",
             )  # fmt: skip
         hint = naming("transaction describe", self._settings.transactional_id or "", self._at)
         return UsageError(str(problem), problem.code.name, hint)

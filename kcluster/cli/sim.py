@@ -20,7 +20,7 @@ import typer
 from kcluster.cli import output
 from kcluster.cli.options import Format, OutputFormat, milliseconds
 from kcluster.cli.parameters import flag, option
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
 from kcluster.model import counted
 
 if TYPE_CHECKING:
@@ -109,19 +109,19 @@ def sim(
     if mutant == "list":
         return _list_mutants(is_json=is_json)
     if seed is None and seeds is None:
-        raise UsageError("no seed is given", "use --seed for one seed, or --seeds for many",
-                         "kcluster sim --seeds 100", 2)  # fmt: skip
+        raise InvalidInput("no seed is given", "use --seed for one seed, or --seeds for many",
+                         "kcluster sim --seeds 100")  # fmt: skip
     one = {"--seed": seed, "--trace": trace, "--shrink": shrink, "--without": without}
     many = {"--seeds": seeds, "--from": first, "--jobs": jobs, "--resume": resume,
             "--exit-first": exit_first}  # fmt: skip
     _refuse_both(one, many)
     _refuse_both({"--trace": trace}, {"--shrink": shrink})
     if shrink_runs is not None and not shrink:
-        raise UsageError("--shrink-runs needs --shrink", "it limits the runs of --shrink",
-                         "kcluster sim --seed 7 --shrink", 2)  # fmt: skip
+        raise InvalidInput("--shrink-runs needs --shrink", "it limits the runs of --shrink",
+                         "kcluster sim --seed 7 --shrink")  # fmt: skip
     limit_s = milliseconds(timeout) / 1000
     if limit_s <= 0:
-        raise UsageError("--timeout must be more than 0", "", "--timeout 5m", 2)
+        raise InvalidInput("--timeout must be more than 0", "", "--timeout 5m")
 
     from kcluster.sim.trial import FAULT_MS, Numbers, Trial, find_mutant
     from kcluster.world.platform import processors
@@ -155,11 +155,10 @@ def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
         for each in (some, others)
     ]
     if all(given):
-        raise UsageError(
+        raise InvalidInput(
             f"{given[0][0]} and {given[1][0]} exclude each other",
             "they belong to different kinds of runs",
             "kcluster sim --help",
-            2,
         )
 
 

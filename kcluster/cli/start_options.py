@@ -9,7 +9,7 @@ import typer
 
 from kcluster.cli import defaults
 from kcluster.cli.parameters import shared
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 
 FIRST_ID_MAX = 1_000_000_000
 """Broker ids are signed 32-bit numbers in Kafka's protocol. The limit leaves room for the ids of
@@ -93,9 +93,9 @@ def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None
         return True if schemas is not None else wish
     on, off = (_is_typed(context, name) for name in ("schemas", "schema_registry"))
     if on == off:
-        raise UsageError("--schemas and --no-schema-registry cannot be used together",
+        raise InvalidInput("--schemas and --no-schema-registry cannot be used together",
                          "schemas are registered in the registry",
-                         f"kcluster {context.info_name} --help", 2)  # fmt: skip
+                         f"kcluster {context.info_name} --help")  # fmt: skip
     return on
 
 
@@ -112,9 +112,9 @@ def sign_in(context: typer.Context, auth: str | None, no_auth: bool) -> tuple[st
     """
     if no_auth:
         if _is_typed(context, "auth"):
-            raise UsageError("--auth and --no-auth cannot be used together",
+            raise InvalidInput("--auth and --no-auth cannot be used together",
                              "the one requires a sign-in, and the other ends it",
-                             "kcluster up --auth scram", 2)  # fmt: skip
+                             "kcluster up --auth scram")  # fmt: skip
         return ()
     if auth is None:
         return None
@@ -136,18 +136,16 @@ def first_broker_id(first_id: int | None, options: dict[str, str] | None) -> int
         from kcluster.supervisor_client.wording import command
 
         if not (value.isascii() and value.isdigit()) or int(value) > FIRST_ID_MAX:
-            raise UsageError(
+            raise InvalidInput(
                 f"-X {name}={value} is not valid",
                 f"a broker id is a number from 0 to {FIRST_ID_MAX}",
                 command(first_id=0),
-                2,
             )
         if first_id not in (None, int(value)):
-            raise UsageError(
+            raise InvalidInput(
                 f"-X {name}={value} contradicts another option",
                 f"the other option sets the id of the first broker to {first_id}",
                 command(first_id=int(value)),
-                2,
             )
         first_id = int(value)
     return first_id

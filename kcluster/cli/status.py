@@ -24,7 +24,7 @@ from kcluster.cli.output import styled
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import following
 from kcluster.command_hints import typed
-from kcluster.errors import EXIT_TIMED_OUT, UsageError
+from kcluster.errors import TimedOut
 from kcluster.model import NO_LEADER, address_text, counted, time_text
 from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
@@ -90,11 +90,10 @@ def status(
         while wait_healthy and not found.is_healthy:
             if deadline.has_passed(time.monotonic(), distances_of(found)):
                 waited = timeout or f"{STALLED_S:g}s without progress"
-                raise UsageError(
+                raise TimedOut(
                     f"cluster {cluster} is still {found.health} after {waited}",
                     "; ".join(found.problems),
                     f"kcluster status -c {cluster}" if external is None else "kcluster status",
-                    EXIT_TIMED_OUT,
                 )
             # Large answers take the brokers time that they need to recover.
             time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))

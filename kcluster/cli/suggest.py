@@ -40,7 +40,7 @@ from kcluster.cli.elsewhere import (
 from kcluster.cli.options import process_ids
 from kcluster.cli.parameters import ClickException
 from kcluster.command_hints import COMMANDS, GROUPS, LOGIN, quoted
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 SIMILARITY_MIN = 0.7
 """Names with at least this `difflib` ratio count as misspellings of each other."""
@@ -146,7 +146,7 @@ def unknown_command(arguments: Sequence[str]) -> UsageError:
 
 
 def _refusal(what: str, why: str, line: Sequence[str]) -> UsageError:
-    return UsageError(what, why, _joined(line), EXIT_USAGE)
+    return InvalidInput(what, why, _joined(line))
 
 
 def _joined(line: Sequence[str]) -> str:

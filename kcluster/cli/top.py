@@ -23,7 +23,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
@@ -82,15 +82,15 @@ def top(
     """
     interval_ms = milliseconds(refresh)
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
-        raise UsageError(
-            f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms", 2
+        raise InvalidInput(
+            f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms"
         )
     if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
-        raise UsageError("--host and --port need --web", "", "kcluster top --web", 2)
+        raise InvalidInput("--host and --port need --web", "", "kcluster top --web")
     if allow_changes and (read_only or save_read_only is not None):
         other = "--read-only" if read_only else "--save-read-only"
         why = "the one disables the keys that the other enables"
-        raise UsageError(f"{other} cannot be used with --allow-changes", why, "", 2)
+        raise InvalidInput(f"{other} cannot be used with --allow-changes", why)
     name, new = cluster, login.new_name(save, save_read_only)
     cluster, external = login.external(name, bootstrap, None if IS_TAB else new, registry)
     problem = "" if web or IS_TAB else no_screen_because()

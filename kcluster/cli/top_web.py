@@ -12,7 +12,7 @@ import sys
 
 from kcluster import extras, interpreter
 from kcluster.cli import output
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import address_text
 
 LOOPBACK = "127.0.0.1"
@@ -56,19 +56,17 @@ def listen(host: str, port: int, *, is_read_only: bool) -> socket.socket:
     try:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
-        raise UsageError(
+        raise InvalidInput(
             f"--host {host!r} is neither an IP address nor a known name",
             "it is an address of this machine, without a port; 0.0.0.0 stands for all of them",
             "kcluster top --web --read-only --host 0.0.0.0",
-            EXIT_USAGE,
         ) from None
     family, *_, address = min(found, key=lambda each: each[0] != socket.AF_INET)
     if not (is_read_only or ipaddress.ip_address(address[0]).is_loopback):
-        raise UsageError(
+        raise InvalidInput(
             f"--host {host} needs --read-only",
             "other machines can connect to that address, and must not change the cluster",
             f"kcluster top --web --read-only --host {shlex.quote(host)}",
-            EXIT_USAGE,
         )
     try:
         return socket.create_server(address, family=family)

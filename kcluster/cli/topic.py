@@ -27,7 +27,7 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, Topic
 from kcluster.command_hints import naming
-from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.model import TopicPartition, counted
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
@@ -313,11 +313,10 @@ def alter(
     """
     pairs = settings(config)
     if partitions is None and not pairs and not delete_config:
-        raise UsageError(
+        raise InvalidInput(
             f"topic alter {name}: nothing to change",
             "-p, -X or --delete-config is required",
             naming("topic alter", name, " -p 12"),
-            2,
         )
     at = where(cluster, bootstrap)
     with admin_of(cluster, bootstrap) as admin, unless_missing(name, is_wanted=if_exists):

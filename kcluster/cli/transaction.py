@@ -22,7 +22,7 @@ from kcluster.cli.parameters import argument, option
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
 from kcluster.command_hints import naming, quoted, typed
-from kcluster.errors import EXIT_UNKNOWN, ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 from kcluster.model import TopicPartition, printable
 
 app = typer.Typer(
@@ -237,11 +237,10 @@ def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
 
 def _unknown(admin: Admin, id: str, at: str) -> UsageError:
     near = records.near(id, [each.transactional_id for each in admin.transactions()])
-    return UsageError(
+    return NotFound(
         f"there is no transactional id {id}",
         printable(f"similar names: {', '.join(near)}") if near else "no coordinator knows it",
         naming("transaction describe", near[0], at) if near else f"kcluster transaction ls{at}",
-        EXIT_UNKNOWN,
     )
 
 
@@ -290,11 +289,10 @@ def abort(
         found = admin.describe_transactions([name])
         if not found:
             _find_partitions(admin, name, at)
-            raise UsageError(
+            raise InvalidInput(
                 f"{name} is no transactional id",
                 "a transaction in a partition is named by its first offset, too",
                 f"kcluster transaction describe {name}{at}",
-                2,
             )
         [transaction] = found
         what = "and abort its transaction" if transaction.is_open else "which has no transaction"
@@ -308,8 +306,8 @@ def _confirm(question: str, name: str, confirm: str | None, options: str) -> Non
     """Ask the question, unless `--confirm` has the name. UsageError when the answer is no."""
     hint = naming("transaction abort", name, f"{options} --confirm {quoted(name)}")
     if confirm is not None and confirm != name:
-        raise UsageError(
-            f"--confirm {confirm} is not the name of what to abort", f"that is {name}", hint, 2
+        raise InvalidInput(
+            f"--confirm {confirm} is not the name of what to abort", f"that is {name}", hint
         )
     if confirm is None and not output.confirms(question):
         raise UsageError("nothing was aborted", "aborting has to be confirmed", hint)

@@ -50,7 +50,7 @@ from kcluster.cli.start_options import (
     sign_in,
 )
 from kcluster.cli.top import no_screen_because, show
-from kcluster.errors import EXIT_INTERRUPTED, UsageError
+from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
 from kcluster.model import COORDINATOR, REGISTRY
 from kcluster.processes.launch import Launch
 
@@ -161,17 +161,17 @@ def up(
     first_id = first_broker_id(first_id, options)
     restart, transport = restart and restart.lower(), transport and transport.lower()
     if restart not in (None, "no", "on-failure", "always"):
-        raise UsageError(f"unknown value for --restart: {restart}",
+        raise InvalidInput(f"unknown value for --restart: {restart}",
                          "valid values are no, on-failure and always",
-                         "kcluster up --restart on-failure", 2)  # fmt: skip
+                         "kcluster up --restart on-failure")  # fmt: skip
     if transport not in (None, "ipc", "tcp"):
-        raise UsageError(f"unknown value for --transport: {transport}",
+        raise InvalidInput(f"unknown value for --transport: {transport}",
                          "valid values are ipc and tcp",
-                         "kcluster up --transport ipc", 2)  # fmt: skip
+                         "kcluster up --transport ipc")  # fmt: skip
     if ephemeral and dir is not None:
-        raise UsageError("--ephemeral and --dir cannot be used together",
+        raise InvalidInput("--ephemeral and --dir cannot be used together",
                          "an ephemeral cluster has a temporary directory",
-                         "kcluster up --ephemeral", 2)  # fmt: skip
+                         "kcluster up --ephemeral")  # fmt: skip
     schema_registry = has_registry(context, schema_registry, schemas)
     if schemas is not None:
         from kcluster.processes.schemas import checked_directory
@@ -269,7 +269,8 @@ class _Up:
                     self._progress(line)
                 case "Refused":
                     launch.wait()
-                    raise UsageError(line["what"], line["why"], line["hint"], line["exit_code"])
+                    kind = UsageError.kind_of(line["exit_code"])
+                    raise kind(line["what"], line["why"], line["hint"])
                 case "Running":
                     launch.wait()
                     return line

@@ -21,7 +21,12 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, shared
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.command_hints import naming
-from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
+from kcluster.errors import (
+    InvalidInput,
+    KclusterError,
+    NotFound,
+    UsageError,
+)
 from kcluster.model import printable
 from kcluster.supervisor_client import passwords
 from kcluster.supervisor_client.find import recorded_cluster, security_dir
@@ -69,11 +74,10 @@ def add(
     kcluster user add bob --password-file bob.txt
     """
     if not name or len(name) > NAME_CHARACTERS or not name.isprintable():
-        raise UsageError(
+        raise InvalidInput(
             f"a user cannot be called {name!r}",
             f"a name has 1 to {NAME_CHARACTERS} characters, and none that cannot be printed",
             "kcluster user add alice",
-            EXIT_USAGE,
         )
     password = _given(password_file)
     with any_of(cluster) as (broker, _, _):
@@ -204,11 +208,10 @@ def _check_exists(name: str, users: dict[str, list[ScramMechanism]], cluster: st
     from kcluster.cli import records
 
     near = records.near(name, users)
-    raise UsageError(
+    raise NotFound(
         f"there is no user {name}",
         printable(f"similar names: {', '.join(near)}") if near else "",
         f"kcluster user ls{where(cluster, None)}",
-        EXIT_UNKNOWN,
     )
 
 

@@ -16,7 +16,7 @@ from kcluster.cli.options import (
     Format,
     OutputFormat,
 )
-from kcluster.errors import EXIT_CHECK_FAILED, CorruptLogError, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED, CheckFailed, CorruptLogError, UsageError
 from kcluster.model import COORDINATOR, counted, output_id
 from kcluster.processes.workdir import holder
 from kcluster.supervisor_client.find import recorded_cluster
@@ -86,9 +86,8 @@ def _target(name: str) -> Cluster:
     try:
         image = checking.read_metadata(directory / "coordinator")
     except CorruptLogError as error:
-        raise UsageError(
+        raise CheckFailed(
             "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
-            EXIT_CHECK_FAILED,
         ) from error  # fmt: skip
     return checking.Cluster(name, directory, brokers, image, options=known.options)
 

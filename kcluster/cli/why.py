@@ -14,7 +14,11 @@ from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, parse_partition
 from kcluster.cli.parameters import argument, option
 from kcluster.command_hints import naming
-from kcluster.errors import EXIT_UNKNOWN, EXIT_USAGE, KclusterError, UsageError
+from kcluster.errors import (
+    InvalidInput,
+    KclusterError,
+    NotFound,
+)
 from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition, printable
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import isr_text
@@ -87,11 +91,10 @@ def why(
 
             _refuse_group(partition, cluster)
             similar = near(tp.topic, {event.topic for event in events if event.topic})
-            raise UsageError(
+            raise NotFound(
                 f"there is no partition {tp}",
                 f"similar topics: {', '.join(similar)}" if similar else "it never had any events",
                 f"kcluster topic ls -c {cluster}",
-                EXIT_UNKNOWN,
             )
         history = empty_history(events, tp, clock)
     returned = returned_records(each for each in events if (each.topic, each.partition) == tp)
@@ -210,8 +213,8 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
 
     listing = f"kcluster group ls -c {cluster}"
     if not group:
-        raise UsageError(
-            "the name of the group is missing", "write it as in group:billing", listing, EXIT_USAGE
+        raise InvalidInput(
+            "the name of the group is missing", "write it as in group:billing", listing
         )
     directory, _ = recorded_cluster(cluster)
     history = explain_group(list(read_events(directory / "logs")), group, clock)
@@ -222,11 +225,10 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
         if group not in known:
             similar = printable(", ".join(near(group, known)))
             what = "there is no group" if live is not None else "no stored event is about the group"
-            raise UsageError(
+            raise NotFound(
                 f"{what} {group}",
                 f"similar groups: {similar}" if similar else "no group has a similar name",
                 listing if live is not None else f"kcluster events --type group -c {cluster}",
-                EXIT_UNKNOWN,
             )
     _print_group(history, since_ms, output_format)
     is_shared = history.returned or any(each.kind == "epoch" for each in history.entries)
@@ -240,11 +242,10 @@ def _refuse_group(name: str, cluster: str) -> None:
     from kcluster.processes.workdir import locate
 
     if name in stored_groups(locate(cluster) / "logs"):
-        raise UsageError(
+        raise InvalidInput(
             f"{name!r} names a group, not a partition",
             "a group is written as group:NAME",
             naming("why", GROUP_PREFIX + name, f" -c {cluster}"),
-            EXIT_USAGE,
         )
 
 

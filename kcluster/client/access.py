@@ -21,7 +21,7 @@ from kcluster.client.security import PEM, ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
 from kcluster.client_core.sign_in import OtherMechanism, SignIn, choose
-from kcluster.errors import AuthenticationFailed, RemoteProtocolError, UsageError
+from kcluster.errors import AuthenticationFailed, InvalidInput, RemoteProtocolError, UsageError
 from kcluster.model import address_text
 
 FRAME_BYTES_MAX: Final = 1 << 20
@@ -139,7 +139,7 @@ class Access:
             token = file_text(given.token_file, "the token").strip()
             if not token.isascii():
                 what = f"cannot read the token in {given.token_file}"
-                raise UsageError(what, "it is not text in ASCII", "", 2)
+                raise InvalidInput(what, "it is not text in ASCII")
         credentials = Credentials(
             mechanism, given.user, given.password, token, given.token_extensions
         )
@@ -248,13 +248,13 @@ def file_text(given: str, what: str) -> str:
         return key_stores.text(Path(given).expanduser().read_bytes())
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else ""
-        raise UsageError(f"cannot read {what} in {given}", why or str(error), "", 2) from None
+        raise InvalidInput(f"cannot read {what} in {given}", why or str(error)) from None
 
 
 def _unusable(given: str, what: str, error: Exception) -> UsageError:
     where = "the settings have" if PEM in given else f"{given} has"
     reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or str(error)
-    return UsageError(f"{where} no usable {what}", reason, "openssl x509 -text -in FILE", 2)
+    return InvalidInput(f"{where} no usable {what}", reason, "openssl x509 -text -in FILE")
 
 
 # --- blocking ---------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from kcluster.client.driver import Transport
 from kcluster.client.over_bus import BusTransport
 from kcluster.client.over_tcp import TcpTransport
-from kcluster.errors import EXIT_NOT_RUNNING, ArgumentError, UsageError
+from kcluster.errors import ArgumentError, InvalidInput, NotRunning, UsageError
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect, running_cluster
 from kcluster.wire import bus
@@ -107,11 +107,10 @@ def reach(where: Where | None = None, cluster: str | None = None) -> Transport:
 
 def _ensure_one(where: Where | None, cluster: str | None) -> None:
     if (where is None) == (cluster is None):
-        raise UsageError(
+        raise InvalidInput(
             "a client needs either bootstrap addresses or the name of a cluster",
             "both were given" if where is not None else "neither was given",
             'Producer("localhost:19092") or Producer(cluster="dev")',
-            2,
         )
 
 
@@ -138,11 +137,10 @@ def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None
     transport = BusTransport(processes, on_close)
     if not transport.brokers():
         transport.close()
-        raise UsageError(
+        raise NotRunning(
             f"no broker of cluster {control.name} is running",
             "all its brokers are stopped or were killed",
             f"kcluster start-broker --all -c {control.name}",
-            EXIT_NOT_RUNNING,
         )
     return transport
 
@@ -173,11 +171,10 @@ def refused(transport: TcpTransport) -> UsageError:
     if transport.failure is not None:
         return transport.failure
     reasons = dict.fromkeys(transport.why_lost(each) for each in transport.brokers())
-    return UsageError(
+    return NotRunning(
         f"cannot connect to {transport.bootstrap}",
         "; ".join(reasons),
         "kcluster ls, or kcluster up",
-        EXIT_NOT_RUNNING,
     )
 
 
@@ -190,11 +187,10 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
     for item in text.split(","):
         host, _, port = re.sub(r"^[\w%.-]*://", "", item.strip()).rpartition(":")
         if not host or "/" in host or not port.isdecimal() or not 0 < int(port) < 65536:
-            raise UsageError(
+            raise InvalidInput(
                 f"{item.strip()!r} is not an address",
                 "a bootstrap address is host:port, several are separated by commas",
                 "--bootstrap 127.0.0.1:19092",
-                2,
             )
         addresses.append((host.strip("[]"), int(port)))
     return addresses

@@ -27,7 +27,7 @@ from kcluster.client_core.exchange import Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import CLASSIC, MembershipSettings
 from kcluster.client_core.places import Progress
-from kcluster.errors import ApiError, ErrorCode, TransactionAborted, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
 from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record
@@ -138,11 +138,11 @@ class ConsumerCalls(Runner):
 
         Raises UsageError for a member of a group, whose partitions are assigned by the group."""
         if self._core.group is not None:
-            raise UsageError(
+            raise InvalidInput(
                 "this consumer's partitions are assigned by its group",
                 "it was created with topics and a group",
                 "without topics, Consumer(where, group=...) reads what you assign and can commit"
-                " for the group", 2,
+                " for the group",
             )  # fmt: skip
         with self._using():
             self._core.reader.assign(topic, partitions, start, self._now_ms())
@@ -194,11 +194,10 @@ class ConsumerCalls(Runner):
 
     def _check(self, tp: TopicPartition) -> None:
         if tp not in self._core.reader.assignment:
-            raise UsageError(
+            raise InvalidInput(
                 f"{tp} is not read by this consumer",
                 "it is not assigned, or its topic's metadata has not arrived yet",
                 "consumer.positions() lists the partitions that it reads",
-                2,
             )
 
     @uninterrupted
@@ -431,17 +430,17 @@ class ConsumerCalls(Runner):
         self._give_back_rest()
         group, taken_s = self._core.group, self._taken_s
         if taken_s is not None and taken_s[0] < aborted_s < taken_s[1]:
-            raise UsageError(
+            raise InvalidInput(
                 "the records of an aborted transaction would be lost",
                 "`poll` has returned further records since, whose offsets would be committed now",
-                "call consumer.rewind() after an aborted transaction, before the next poll", 2,
+                "call consumer.rewind() after an aborted transaction, before the next poll",
             )  # fmt: skip
         if group is None:
             return
         if self._auto_commit:
-            raise UsageError(
+            raise InvalidInput(
                 "this consumer commits its offsets itself", "it was created with auto_commit=True",
-                "Consumer(..., auto_commit=False)", 2,
+                "Consumer(..., auto_commit=False)",
             )  # fmt: skip
         group.is_transactional = True
         deadline = Timeout(COMMIT_S * 1000)
@@ -479,9 +478,9 @@ class ConsumerCalls(Runner):
 
     def _group_id(self) -> str:
         if self._core.group_id is None:
-            raise UsageError(
+            raise InvalidInput(
                 "this consumer belongs to no group", "offsets are committed for a group",
-                'Consumer(where, topic, group="...")', 2,
+                'Consumer(where, topic, group="...")',
             )  # fmt: skip
         return self._core.group_id
 

@@ -14,16 +14,16 @@ from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.client_core.membership import CLASSIC, CONSUMER, MembershipSettings
 from kcluster.client_core.transaction_offsets import GroupMember
-from kcluster.errors import ApiError, ArgumentError, UsageError
+from kcluster.errors import ApiError, ArgumentError, InvalidInput
 from kcluster.model import TopicPartition
 
 
 def member_settings(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:
     """The settings with this group protocol. Raises UsageError for an unknown one."""
     if protocol not in (CLASSIC, CONSUMER):
-        raise UsageError(
+        raise InvalidInput(
             f"group_protocol cannot be {protocol!r}", f"it must be {CLASSIC} or {CONSUMER}",
-            'group_protocol="consumer"', 2,
+            'group_protocol="consumer"',
         )  # fmt: skip
     settings = settings or MembershipSettings()
     return settings if protocol == CLASSIC else dataclasses.replace(settings, protocol=protocol)

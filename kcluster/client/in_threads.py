@@ -27,7 +27,7 @@ from kcluster.client import interrupts
 from kcluster.client.driver import STEP_MS_MAX, Transport
 from kcluster.client.interrupts import HELD, raise_held, wrap_handlers
 from kcluster.client.running import CALLBACKS, Runner, Waiting
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.forks import not_here
 
 T = TypeVar("T")
@@ -303,9 +303,9 @@ class OneThreadRunner(BlockingRunner):
             raise not_here(self)
         if not self._thread.acquire(blocking=False):
             kind = type(self).__name__
-            raise UsageError(
+            raise InvalidInput(
                 f"another thread is using this {kind}", "one thread at a time can use a consumer",
-                f"create a {kind} for each thread", 2,
+                f"create a {kind} for each thread",
             )  # fmt: skip
 
 

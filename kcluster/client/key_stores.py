@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kcluster.client.security import PEM
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import EXIT_USAGE, InvalidInput
 from kcluster.extras import not_installed
 
 JKS: Final = b"\xfe\xed\xfe\xed"
@@ -119,7 +119,7 @@ def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: War
     )
     if kind == "key":
         if store.key is None:
-            raise UsageError(f"{path} has no private key", "", "", EXIT_USAGE)
+            raise InvalidInput(f"{path} has no private key")
         private: bytes = store.key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
@@ -127,7 +127,7 @@ def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: War
         )
         return private.decode() + found
     if not found:
-        raise UsageError(f"{path} has no certificate", "", "", EXIT_USAGE)
+        raise InvalidInput(f"{path} has no certificate")
     from kcluster.client.trust_marks import has_trust_mark  # noqa: PLC0415 - needs cryptography
 
     if store.additional_certs and not has_trust_mark(content, password, store.additional_certs):
@@ -140,18 +140,17 @@ def _read(path: Path, kind: str) -> bytes:
         return path.expanduser().read_bytes()
     except (OSError, ValueError, RuntimeError) as error:  # also a zero byte, or ~ of no user
         why = getattr(error, "strerror", None) or str(error)
-        raise UsageError(f"cannot read the {kind} {path}", why, "", EXIT_USAGE) from None
+        raise InvalidInput(f"cannot read the {kind} {path}", why) from None
 
 
 def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
     """The content of a PKCS12 file, and the module that writes it as PEM."""
     if content.startswith(JKS):
-        raise UsageError(
+        raise InvalidInput(
             f"{path} cannot be read",
             "it is a JKS store, which only Java reads",
             f"keytool -importkeystore -srckeystore {shlex.quote(str(path.expanduser()))}"
             f" -destkeystore {shlex.quote(f'{path.stem}.p12')} -deststoretype PKCS12",
-            EXIT_USAGE,
         )
     try:
         from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - an extra
@@ -162,9 +161,6 @@ def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
     try:
         return pkcs12.load_pkcs12(content, password.encode() or None), serialization
     except ValueError:
-        raise UsageError(
-            f"{path} cannot be read",
-            "its password is wrong, or it is neither PEM nor PKCS12",
-            "",
-            EXIT_USAGE,
+        raise InvalidInput(
+            f"{path} cannot be read", "its password is wrong, or it is neither PEM nor PKCS12"
         ) from None

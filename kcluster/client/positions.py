@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import Final
 
 from kcluster.client_core.places import From, Place
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.quantities import milliseconds, whole
 
 _CLOCK: Final = re.compile(r"\d\d:\d\d")
@@ -52,10 +52,9 @@ def _time_ms(text: str, example: str) -> int:
 
 
 def _not_a_position(text: str, example: str) -> UsageError:
-    return UsageError(
+    return InvalidInput(
         f"{text!r} is not a position",
         "it must be start, end, an offset, -100 (before the end), @12:00, @2026-01-31T12:00 or"
         " @-5m",
         example,
-        2,
     )

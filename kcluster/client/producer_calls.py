@@ -25,7 +25,7 @@ from kcluster.client_core.producer import (
     ProducerCore,
     ProducerSettings,
 )
-from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
@@ -43,7 +43,7 @@ ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
 def _acks(acks: int | str) -> int:
     """Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
     if str(acks) not in ACKS:
-        raise UsageError(f"acks cannot be {acks!r}", "it must be all, 1 or 0", 'acks="all"', 2)
+        raise InvalidInput(f"acks cannot be {acks!r}", "it must be all, 1 or 0", 'acks="all"')
     return ACKS[str(acks)]
 
 
@@ -53,11 +53,10 @@ def _codec(compression: str | Compression) -> Compression:
         return compression
     known = {codec.name.lower(): codec for codec in Compression}
     if compression not in known:
-        raise UsageError(
+        raise InvalidInput(
             f"compression cannot be {compression!r}",
             f"it must be one of {', '.join(known)}",
             'compression="zstd"',
-            2,
         )
     return known[compression]
 

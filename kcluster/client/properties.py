@@ -26,7 +26,7 @@ from kcluster.client.driver import LOGGER
 from kcluster.client.security import PEM, TLS_VERSIONS, ClientSecurity
 from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
 from kcluster.config.values import BLANKS
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 FILE_BYTES_MAX: Final = 1 << 20
 
@@ -94,13 +94,13 @@ def settings(path: Path) -> dict[str, str]:
         with path.expanduser().open("rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
-        raise UsageError(f"cannot read {path}", str(error.strerror), "", EXIT_USAGE) from None
+        raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
     if len(content) > FILE_BYTES_MAX:
-        raise UsageError(f"{path} is too large for a properties file", "", "", EXIT_USAGE)
+        raise InvalidInput(f"{path} is too large for a properties file")
     found = parse(content, str(path))
     if not found:
         why = "it is empty, or has comments only"
-        raise UsageError(f"{path} has no settings", why, "", EXIT_USAGE)
+        raise InvalidInput(f"{path} has no settings", why)
     return found
 
 
@@ -140,11 +140,10 @@ def parse(content: bytes, place: str) -> dict[str, str]:
         name, value = _unescaped(pair[1]), _unescaped(pair[2])
         if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
             shown = name if name and name.isprintable() else "a setting"
-            raise UsageError(
+            raise InvalidInput(
                 f"{here()}: the value of {shown} has a character of an unknown encoding",
                 "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
                 r"write the character as an escape, such as \u20ac for the euro sign",
-                EXIT_USAGE,
             )
         if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
             _warn(here(), r"\u begins no Unicode escape; write a backslash as \\")
@@ -189,7 +188,7 @@ def security(given: Mapping[str, str], place: str) -> ClientSecurity:
     """What these settings say. `place`: the file's name for error messages."""
 
     def refuse(name: str, why: str, hint: str = "") -> NoReturn:
-        raise UsageError(f"{place}: {name} cannot be followed", why, hint, EXIT_USAGE)
+        raise InvalidInput(f"{place}: {name} cannot be followed", why, hint)
 
     warn = cache(partial(_warn, place))  # It gives each reason once.
     # Kafka removes blanks around each value, also around a password.

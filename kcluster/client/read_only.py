@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput
 from kcluster.wire.message import Message
 from kcluster.wire.messages.metadata import MetadataRequest
 
@@ -30,4 +30,4 @@ def refuse_change(request: Message) -> None:
         why = "a Metadata request could create a topic"
     else:
         return
-    raise UsageError("the connection to this cluster is read-only", why, "kcluster ls", EXIT_USAGE)
+    raise InvalidInput("the connection to this cluster is read-only", why, "kcluster ls")

@@ -21,7 +21,7 @@ from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import Acknowledged, Acquired
-from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
 from kcluster.forks import not_here
 from kcluster.model import TopicPartition
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -74,9 +74,9 @@ class ShareCalls(Runner):
                 f'{type(self).__name__}("localhost:19092", "jobs", group="workers")', 2,
             )  # fmt: skip
         if acknowledgement not in (IMPLICIT, EXPLICIT):
-            raise UsageError(
+            raise InvalidInput(
                 f"acknowledgement cannot be {acknowledgement!r}",
-                f"it must be {IMPLICIT} or {EXPLICIT}", f'acknowledgement="{EXPLICIT}"', 2,
+                f"it must be {IMPLICIT} or {EXPLICIT}", f'acknowledgement="{EXPLICIT}"',
             )  # fmt: skip
         chosen = settings or ShareSettings()
         if max_records is not None:

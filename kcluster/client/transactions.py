@@ -17,7 +17,7 @@ from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer_calls import ProducerCalls
 from kcluster.client.running import CALLBACKS, Timeout, Waiting
 from kcluster.client_core.producer_transactions import State
-from kcluster.errors import ApiError, ErrorCode, TransactionAborted, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted, UsageError
 
 if TYPE_CHECKING:
     from kcluster.client.consumer_calls import ConsumerCalls
@@ -33,9 +33,9 @@ def begin(producer: ProducerCalls) -> Waiting[None]:
     if transactions is None:
         raise _no_transactions()
     if transactions.state is State.OPEN and transactions.problem is None:
-        raise UsageError(
+        raise InvalidInput(
             "a transaction of this producer is open already", "a producer has one at a time",
-            "end the `with` block of the first transaction before the next one", 2,
+            "end the `with` block of the first transaction before the next one",
         )  # fmt: skip
     try:
         yield from initialize(producer)
@@ -123,9 +123,9 @@ def end(producer: ProducerCalls, *, commits: bool) -> Waiting[None]:
 
 
 def _no_transactions() -> UsageError:
-    return UsageError(
+    return InvalidInput(
         "this producer has no transactions", "it was created without a transactional id",
-        'Producer(..., transactional_id="...")', 2,
+        'Producer(..., transactional_id="...")',
     )  # fmt: skip
 
 

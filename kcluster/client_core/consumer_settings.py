@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.model import READ_COMMITTED
 
 ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITTED}
@@ -48,10 +48,9 @@ def consumer_settings(settings: ConsumerSettings | None, isolation_level: str) -
 def isolation_number(name: str) -> int:
     """Kafka's number for this isolation level. Raises UsageError for an unknown name."""
     if name not in ISOLATION_LEVELS:
-        raise UsageError(
+        raise InvalidInput(
             f"isolation_level cannot be {name!r}",
             f"it must be {' or '.join(ISOLATION_LEVELS)}",
             'isolation_level="read_committed"',
-            2,
         )
     return ISOLATION_LEVELS[name]

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from kcluster.client_core.assignors import ASSIGNORS, COOPERATIVE_STICKY, RANGE
-from kcluster.errors import ApiError, UsageError
+from kcluster.errors import ApiError, InvalidInput
 from kcluster.model import TopicPartition
 
 if TYPE_CHECKING:
@@ -70,18 +70,16 @@ class MembershipSettings:
 
     def __post_init__(self) -> None:
         if self.assignor not in ASSIGNORS:
-            raise UsageError(
+            raise InvalidInput(
                 f"assignor cannot be {self.assignor!r}",
                 f"it must be {' or '.join(ASSIGNORS)}",
                 f'MembershipSettings(assignor="{COOPERATIVE_STICKY}")',
-                2,
             )
         if not 0 < self.heartbeat_ms < self.session_ms:
-            raise UsageError(
+            raise InvalidInput(
                 f"heartbeat_ms cannot be {self.heartbeat_ms}",
                 f"a member without a heartbeat for session_ms ({self.session_ms}) is removed",
                 f"heartbeat_ms={max(1, self.session_ms // 3)}",
-                2,
             )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.wire.compression import Compression
 
 
@@ -41,16 +41,14 @@ class ProducerSettings:
 
     def __post_init__(self) -> None:
         if self.transactional_id == "":
-            raise UsageError(
+            raise InvalidInput(
                 "the transactional id is empty",
                 "an id tells the producers of a cluster apart",
                 "leave it out for a producer without transactions",
-                2,
             )
         if self.transactional_id is not None and not (self.is_idempotent and self.acks == -1):
-            raise UsageError(
+            raise InvalidInput(
                 "a producer with a transactional id needs acks='all' and is_idempotent=True",
                 "otherwise a record could be lost or written twice in a committed transaction",
                 "leave out both arguments: these are their defaults",
-                2,
             )

@@ -35,10 +35,10 @@ from kcluster.client_core.transaction_offsets import GroupMember, TransactionOff
 from kcluster.errors import (
     ApiError,
     ErrorCode,
+    InvalidInput,
     ProducerFailed,
     ProducerFenced,
     TransactionAborted,
-    UsageError,
 )
 from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.message import Message
@@ -153,11 +153,10 @@ class ProducerTransactions:
         if self.problem is not None:
             raise self.problem
         if self.state is not State.OPEN:
-            raise UsageError(
+            raise InvalidInput(
                 "a transactional producer sends records only in a transaction",
                 f"it was created with transactional_id={self._id!r}, and no transaction is open",
                 "with producer.transaction(): producer.send(...)",
-                2,
             )
         if self.failure is not None:
             raise self.failure

@@ -35,7 +35,7 @@ from kcluster.client_core.share_session import (
     ShareSession,
 )
 from kcluster.client_core.topic_pattern import TopicPattern
-from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.model import NO_LEADER, TopicId, TopicPartition, counted
 from kcluster.wire.error_answers import refusal
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -79,8 +79,8 @@ class ShareSettings:
         for name in ("max_records", "max_wait_ms", "buffer_bytes", "max_poll_ms", "close_ms"):
             value = getattr(self, name)
             if type(value) is not int or not 0 < value <= INT32_MAX:
-                raise UsageError(
-                    f"{name} cannot be {value!r}", f"it must be an int from 1 to {INT32_MAX}", "", 2
+                raise InvalidInput(
+                    f"{name} cannot be {value!r}", f"it must be an int from 1 to {INT32_MAX}"
                 )
 
 
@@ -217,10 +217,10 @@ class ShareConsumerCore:
             if locked.held.get(offset) is record:
                 break
         else:
-            raise UsageError(
+            raise InvalidInput(
                 f"the record at offset {offset} of {record.tp} cannot be acknowledged",
                 "it is already acknowledged, its renewal has failed, or this consumer has not"
-                " returned it", "", 2,
+                " returned it",
             )  # fmt: skip
         self._poll_by_ms = now_ms + self.settings.max_poll_ms
         if kind is AcknowledgeType.RENEW:
@@ -374,10 +374,10 @@ class ShareConsumerCore:
     def _take_renewed(self, limit: int) -> list[Acquired]:
         """The records whose renewal is confirmed, once all renewals have their results."""
         if count := sum(len(locked.held) - len(locked.renewed) for locked in self._holding):
-            raise UsageError(
+            raise InvalidInput(
                 f"the last poll has returned {counted(count, 'record')} without an acknowledgement",
                 "each record needs one before the next poll",
-                "call accept, release, reject or renew for each record", 2,
+                "call accept, release, reject or renew for each record",
             )  # fmt: skip
         taken: list[Acquired] = []
         if any(None in locked.renewed.values() for locked in self._holding):

@@ -17,7 +17,7 @@ import time
 import warnings
 from typing import Any, Final, Self
 
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, Unhealthy, UsageError
 from kcluster.interpreter import command, environment
 from kcluster.model import counted
 
@@ -96,11 +96,10 @@ class Chaos:
         report = self._await_report()
         struck, least = report["faults_struck"], report["min_faults"]
         if struck < least and self._process.returncode == EXIT_UNHEALTHY:
-            raise UsageError(
+            raise Unhealthy(
                 f"{counted(struck, 'fault')} struck during the scenario, but min_faults is {least}",
                 "the scenario ended too early, or its steps failed",
                 f"go on with the work while chaos.faults_struck < {least}",
-                EXIT_UNHEALTHY,
             )
         if not struck:
             text = "no fault struck during the scenario, so its report says nothing about failures"

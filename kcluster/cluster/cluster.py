@@ -19,7 +19,7 @@ from kcluster.cluster.reset import reset, topic_exists
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
 from kcluster.config.values import texts
-from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
+from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
 from kcluster.forks import watch
 from kcluster.model import counted
 from kcluster.processes import certificates
@@ -221,7 +221,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
         present = len(found.partitions[0].replicas)
         if replicas not in (None, -1, 0, present):
             why = f"it has {counted(present, 'replica')}"
-            raise UsageError(f"topic {name} exists", why, exit_code=2)
+            raise InvalidInput(f"topic {name} exists", why)
         if config:
             self.own_admin.alter_configs(name, texts(config))
         return Topic(self, name, len(found.partitions))

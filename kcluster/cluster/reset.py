@@ -24,7 +24,7 @@ from kcluster.client_core.operations import (
     settled,
 )
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import counted
 from kcluster.observe.clients import client_text
 from kcluster.wire.acl import Operation as AclOperation
@@ -100,13 +100,12 @@ def topic_exists(
     why = f"it has {counted(partitions, 'partition')}"
     found = sorted({client_text(client) for each in clients.values() for client in each})
     if not found:
-        return UsageError(f"topic {name} exists", why, exit_code=2)
+        return InvalidInput(f"topic {name} exists", why)
     others = f", and {len(found) - CLIENTS_SHOWN} others" if len(found) > CLIENTS_SHOWN else ""
-    return UsageError(
+    return InvalidInput(
         f"topic {name} exists",
         f"{why}. A client that uses a deleted topic creates it anew. Connected are"
         f" {'; '.join(found[:CLIENTS_SHOWN])}{others}",
         "close that client before the topic is deleted, or start the cluster with"
         " auto.create.topics.enable=false",
-        2,
     )

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypedDict
 
-from kcluster.errors import ArgumentError, UsageError
+from kcluster.errors import ArgumentError, InvalidInput, UsageError
 from kcluster.model import NO_LEADER, TopicPartition
 
 if TYPE_CHECKING:
@@ -44,12 +44,11 @@ def partition_named(name: PartitionName, image: ClusterImage) -> TopicPartition:
     topic_image = image.topics.get(tp.topic)
     if topic_image is None:
         known = ", ".join(sorted(image.topics)) or "none"
-        raise UsageError(f"there is no topic {tp.topic}", f"topics: {known}", exit_code=2)
+        raise InvalidInput(f"there is no topic {tp.topic}", f"topics: {known}")
     if tp.partition not in topic_image.partitions:
         count = len(topic_image.partitions)
-        raise UsageError(
+        raise InvalidInput(
             f"there is no partition {tp}", f"the topic's partitions are 0 to {count - 1}",
-            exit_code=2,
         )  # fmt: skip
     return tp
 

@@ -13,7 +13,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.producer import Producer
 from kcluster.cluster.connections import Connections
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.forks import OfOneProcess, see_fork
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.composing import ask_snapshot, read_image
@@ -55,7 +55,7 @@ class RunningCluster(OfOneProcess):
         """The URL of the schema registry. Raises UsageError when the cluster has none."""
         if not self._registry_url:
             what = f"cluster {self.name} has no schema registry"
-            raise UsageError(what, "", "Cluster(schema_registry=True)", 2)
+            raise InvalidInput(what, "", "Cluster(schema_registry=True)")
         return self._registry_url
 
     def _file(self) -> ClusterFile:

@@ -11,7 +11,7 @@ from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.operations import refuse, settled
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.signin.scram import credential_of, salted_password
-from kcluster.errors import ArgumentError, UsageError
+from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.processes import certificates
 from kcluster.supervisor_client.credentials import password_changes
 from kcluster.supervisor_client.find import ClusterFile
@@ -49,7 +49,7 @@ def check_signs_in(name: str, security: Security) -> None:
     """Raises UsageError when clients of this cluster cannot sign in with a password."""
     if not set(WITH_PASSWORD) & set(security.mechanisms):
         what = f"cluster {name} has no sign-in with passwords"
-        raise UsageError(what, "", 'Cluster(auth="scram")', 2)
+        raise InvalidInput(what, "", 'Cluster(auth="scram")')
 
 
 def set_password(admin: Admin, security_dir: Path, user: str, password: str | None) -> None:
@@ -107,7 +107,7 @@ def is_password(image: ClusterImage, user: str, password: str) -> bool:
 
 def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> None:
     if not cluster.security.has_tls:
-        raise UsageError(f"cluster {cluster.name} has no TLS", "", "Cluster(tls=True)", 2)
+        raise InvalidInput(f"cluster {cluster.name} has no TLS", "", "Cluster(tls=True)")
     if kind not in certificates.KINDS:
         raise ArgumentError(
             f"{kind!r} is not a certificate", f"possible are {', '.join(certificates.KINDS)}"

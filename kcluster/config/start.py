@@ -18,7 +18,7 @@ from kcluster.config.other_releases import ONCE_LOOSER, RENAMED, todays_value, w
 from kcluster.config.settings import Settings
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_together
 from kcluster.config.users import users_problem
-from kcluster.errors import ApiError, UsageError
+from kcluster.errors import ApiError, InvalidInput
 
 ORDERED: Final = (
     ("group.consumer.min.session.timeout.ms", "group.consumer.session.timeout.ms"),
@@ -105,12 +105,11 @@ def checked_start(given: Mapping[str, str], hint: str) -> Start:
         return start
     first = start.refused[0]
     if len(start.refused) == 1:
-        raise UsageError(f"config {first.given} is not accepted", first.why, hint, 2)
-    raise UsageError(
+        raise InvalidInput(f"config {first.given} is not accepted", first.why, hint)
+    raise InvalidInput(
         f"{len(start.refused)} configs are not accepted",
         "\n".join(f"{each.given}: {each.why}" for each in start.refused),
         hint,
-        2,
     )
 
 

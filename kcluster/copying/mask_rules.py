@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kcluster.copying.pseudonyms import KINDS
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.files.encodings import read_toml
 from kcluster.model import printable
 
@@ -62,7 +62,7 @@ def read_rules(file: Path) -> list[MaskRule]:
     Raises UsageError for a wrong file."""
 
     def wrong(what: str, why: str) -> UsageError:
-        return UsageError(printable(f"{file}: {what}"), printable(why), "", EXIT_USAGE)
+        return InvalidInput(printable(f"{file}: {what}"), printable(why))
 
     rules = []
     for topics, table in read_toml(file).items():

@@ -18,7 +18,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import data_home
 from kcluster.supervisor_client.passwords import given_password, make_password
 
@@ -47,7 +47,7 @@ def read_secret() -> tuple[bytes, str]:
         place, text = str(file), given_password(file)
     if len(text := text.strip()) < SECRET_LENGTH_MIN:
         why = f"it has {len(text)} characters, and needs at least {SECRET_LENGTH_MIN}"
-        raise UsageError(f"the secret in {place} is too short", why, "", EXIT_USAGE)
+        raise InvalidInput(f"the secret in {place} is too short", why)
     return text.encode(errors="surrogateescape"), place
 
 

@@ -33,7 +33,14 @@ from kcluster.copying.schema_follower import SchemaFollower
 from kcluster.copying.schemas import SchemaCopy
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.topics import TopicPlan, Topics, final_options, is_internal
-from kcluster.errors import DENIALS, EXIT_UNKNOWN, EXIT_USAGE, ApiError, ErrorCode, UsageError
+from kcluster.errors import (
+    DENIALS,
+    ApiError,
+    ErrorCode,
+    InvalidInput,
+    NotFound,
+    UsageError,
+)
 from kcluster.model import TopicPartition, counted, first_names, printable
 from kcluster.wire.messages.create_acls import AclCreation
 
@@ -158,11 +165,10 @@ class Copy:
         shares_broker = not set(one.brokers).isdisjoint(other.brokers)
         shares_topic = not {each.id for each in here}.isdisjoint(x.id for x in there.values())
         if one.id == other.id and (shares_broker or shares_topic):
-            raise UsageError(
+            raise InvalidInput(
                 "the source and the target are the same cluster",
                 f"{self._from.name} and {self._to.name} both have the cluster id {one.id}",
                 "kcluster ls",
-                EXIT_USAGE,
             )
 
     def _chosen(self, here: list[Topic]) -> list[Topic]:
@@ -176,15 +182,14 @@ class Copy:
         for name in names:
             if name not in known:
                 near = ", ".join(difflib.get_close_matches(name, known))
-                raise UsageError(
+                raise NotFound(
                     printable(f"{self._from.name} has no topic {name} that this user may read"),
                     f"similar names: {near}" if near else "",
                     self._from.hint("topic ls"),
-                    EXIT_UNKNOWN,
                 )
             if known[name].is_internal or name == "_schemas":
                 why = "each cluster writes its own; groups and schemas are copied without it"
-                raise UsageError(f"topic {name} cannot be copied", why, "", EXIT_USAGE)
+                raise InvalidInput(f"topic {name} cannot be copied", why)
         return [known[name] for name in names]
 
     def _plan_topics(

@@ -12,9 +12,9 @@ from kcluster import clock
 from kcluster.client.connect import Target
 from kcluster.client.driver import Driver
 from kcluster.errors import (
-    EXIT_NOT_RUNNING,
     ApiError,
     AuthenticationFailed,
+    NotRunning,
     RemoteProtocolError,
     UsageError,
 )
@@ -124,7 +124,7 @@ class ExternalWatch:
             except (ApiError, RemoteProtocolError) as error:
                 # The request times out, and then counts as any other without a response.
                 what = f"{self.name} sends answers that kcluster cannot use"
-                self._failure = UsageError(what, str(error), exit_code=EXIT_NOT_RUNNING)
+                self._failure = NotRunning(what, str(error))
 
     def _compose(self) -> ClusterSnapshot:
         rounds = self._rounds
@@ -137,7 +137,7 @@ class ExternalWatch:
         if self._failure is not None:
             return self._failure.with_traceback(None)
         what = f"no broker of {self.name} answers"
-        return UsageError(what, self._rounds.outage, exit_code=EXIT_NOT_RUNNING)
+        return NotRunning(what, self._rounds.outage)
 
 
 def _wall_ms() -> int:

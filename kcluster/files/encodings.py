@@ -19,7 +19,7 @@ import unicodedata
 from pathlib import Path
 from typing import Any, Final
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 AUTO: Final = "auto"
 BINARY: Final = "binary"
@@ -53,12 +53,11 @@ def codec_named(name: str) -> str:
         found = codecs.lookup(wanted)
         "".encode(found.name)  # LookupError for codecs that are not for text, such as base64
     except (LookupError, ValueError):
-        raise UsageError(
+        raise InvalidInput(
             f"there is no encoding {name!r}",
             "known are auto, binary (unchanged bytes), utf-8, utf-16, windows-1252, latin-1,"
             " shift_jis and the other text encodings of Python",
             "--encoding windows-1252",
-            2,
         ) from None
     return found.name
 
@@ -92,12 +91,11 @@ def decoded(content: bytes, place: str, hint: str = "") -> str:
         text = content[length:].decode(name)
     except UnicodeDecodeError as error:
         line = content[length : length + error.start].decode(name, "replace").count("\n") + 1
-        raise UsageError(
+        raise InvalidInput(
             f"{place}: line {line} is not {name.upper()}",
             f"{_why(error)}; the file may be in Windows-1252 or another legacy code page:"
             " save it as UTF-8",
             hint,
-            2,
         ) from None
     text = text.removesuffix("\x1a")
     return text.replace("\r\n", "\n").replace("\r", "\n")
@@ -111,13 +109,13 @@ def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
         text = decoded(file.read_bytes(), str(file), hint)
         return tomllib.loads(text)
     except OSError as error:
-        raise UsageError(f"cannot read {file}", error.strerror or str(error), hint, 2) from None
+        raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
     except tomllib.TOMLDecodeError as error:
         found = re.search(r"at line (\d+)", str(error))
         line = text.split("\n")[int(found[1]) - 1] if found else ""
         odd = odd_character(line.partition("#")[0])
         why = f"{error}: there is {odd}" if odd else str(error)
-        raise UsageError(f"{file} is not valid TOML", why, hint, 2) from None
+        raise InvalidInput(f"{file} is not valid TOML", why, hint) from None
 
 
 def odd_character(text: str) -> str:
@@ -206,8 +204,8 @@ class LineReader:
         except UnicodeEncodeError:
             # Some codecs accept half of a surrogate pair, which UTF-8 cannot represent.
             text, why, number = b"", "it contains half of a surrogate pair", self._count + 1
-        self.problem = UsageError(
-            f"line {number} is not {self._name.upper()}", why, self._hint(BINARY), 2
+        self.problem = InvalidInput(
+            f"line {number} is not {self._name.upper()}", why, self._hint(BINARY)
         )
         # The line with the error is not returned, not even its beginning.
         return text[: text.rfind(b"\n") + 1]
@@ -226,11 +224,10 @@ class LineReader:
 
     def _wrong(self, line: bytes, number: int) -> UsageError | None:
         if wide := _looks_like_utf16(line):
-            return UsageError(
+            return InvalidInput(
                 f"line {number} looks like UTF-16, but the input has no byte-order mark",
                 "every second byte is zero",
                 self._hint(wide),
-                2,
             )
         try:
             line.decode()
@@ -239,11 +236,10 @@ class LineReader:
                 self._is_data = True
                 return None
             shown = line[max(0, error.start - 12) : error.start + 12].decode("cp1252", "replace")
-            return UsageError(
+            return InvalidInput(
                 f"line {number} is not UTF-8",
                 f"{_why(error)}; in Windows-1252 it would read {shown!r}",
                 self._hint("windows-1252"),
-                2,
             )
         return None
 
@@ -289,11 +285,9 @@ class LineReader:
         if not self._is_data and not self._count and not before and b"\r" in rest:
             self._ends_with_cr = True
             return self._cut(rest, is_last=False)
-        self.problem = UsageError(
+        self.problem = InvalidInput(
             f"line {self._count + len(before) + 1} is longer than {LINE_BYTES_MAX >> 20} MiB",
             "a record cannot be that large; the input may have no newlines",
-            "",
-            2,
         )
         return []
 

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from kcluster import command_hints
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.learn import figures
 from kcluster.learn.commands import HOLD, KILL
 from kcluster.learn.conditions import KINDS, CommandRuns, Condition, GroupIs, TopicIs, parse
@@ -91,7 +91,7 @@ def read(path: Path) -> Read:
 
 
 def _problem(what: str, why: str) -> UsageError:
-    return UsageError(what, why, "kcluster learn --list", EXIT_USAGE)
+    return InvalidInput(what, why, "kcluster learn --list")
 
 
 def _where(error: str, kinds: Mapping[str, type[msgspec.Struct]], at: str = "") -> str:

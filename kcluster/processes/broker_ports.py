@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import counted
 from kcluster.processes.listeners import (
     broker_port_problem,
@@ -74,11 +74,10 @@ class BrokerPorts:
         ports: list[int] = []
         if port is not None:
             if not 1 <= port <= 65536 - count:
-                raise UsageError(
+                raise InvalidInput(
                     f"port {port} leaves no room for {counted(count, 'broker')}",
                     "ports end at 65535",
                     command(port=FIRST_PORT),
-                    exit_code=2,
                 )
             forget_places(cluster)
             ports = [port + index for index in range(count)]

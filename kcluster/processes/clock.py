@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import COORDINATOR
 from kcluster.processes.waiting import now_ms
 from kcluster.wire import control as c
@@ -59,9 +59,9 @@ class ClockCommands:
             is_silent = await self._ask([COORDINATOR], 0, deadline)
             ahead_ms = coordinator.ahead_ms + command.by_ms
             if ahead_ms > MOST_MS:
-                raise UsageError(
+                raise InvalidInput(
                     "the clock was not moved", "it can be at most 100 years ahead",
-                    f"kcluster clock advance 7d -c {name}", exit_code=2,
+                    f"kcluster clock advance 7d -c {name}",
                 )  # fmt: skip
             if is_silent or await self._ask([COORDINATOR], ahead_ms, deadline):
                 raise UsageError(

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, UsageError
+from kcluster.errors import NotFound, NotRunning, UsageError
 from kcluster.model import COORDINATOR, REGISTRY, process_meant
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.clock import ClockCommands
@@ -75,7 +75,7 @@ class Commands:
     async def _carry_out(self, command: c.Command) -> c.Answer:
         supervisor = self._supervisor
         if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
-            raise UsageError("the cluster is being stopped", "", self._hint("up"), EXIT_NOT_RUNNING)
+            raise NotRunning("the cluster is being stopped", "", self._hint("up"))
         if ids := getattr(command, "ids", None):
             ids = [process_meant(id, supervisor.processes) for id in ids]
             self._check_known([*ids, *getattr(command, "paused", ())])
@@ -304,7 +304,7 @@ class Commands:
             active = ", ".join(str(each.number) for each in faults.shown)
             why = f"active faults: {active}" if active else "no fault is active"
             hint = self._hint("fault ls")
-            raise UsageError(f"there is no fault {unknown[0]}", why, hint, EXIT_UNKNOWN)
+            raise NotFound(f"there is no fault {unknown[0]}", why, hint)
         numbers = command.numbers or [each.number for each in faults.shown]
         healed = faults.end(numbers, "FaultHealed", how)
         await faults.confirmed()
@@ -384,7 +384,7 @@ class Commands:
         if unknown := ", ".join(str(id) for id in ids if id not in processes):
             valid = ", ".join(str(id) for id in sorted(processes) if id != COORDINATOR)
             what = f"no broker {unknown} in cluster {name}"
-            raise UsageError(what, f"its brokers are {valid}", self._hint("status"), EXIT_UNKNOWN)
+            raise NotFound(what, f"its brokers are {valid}", self._hint("status"))
 
     def _living(self, ids: list[int]) -> list[ServerProcess]:
         """The processes with these ids. Raises UsageError when one has ended."""

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from kcluster.core.turn import Listener
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import address_text
 from kcluster.processes.ports import port_problem
 from kcluster.supervisor_client.find import ClusterFile
@@ -123,11 +123,10 @@ def check_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
             what = (
                 f"port {min(clash)} belongs to another listener" if clash else "ports end at 65535"
             )
-            raise UsageError(
+            raise InvalidInput(
                 f"{option('listen')} {other.text}: its ports would be {min(own)} to {max(own)}",
                 f"{what}; each broker has a port of its own on each listener",
                 f"kcluster up --listen {_elsewhere(other, ports)}",
-                2,
             )
         taken.update(own)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.wording import option
 
 
@@ -13,10 +13,9 @@ def checked_directory(given: str | Path) -> Path:
     """The absolute path. Raises UsageError when it is not a directory, before a cluster starts."""
     path = Path(given).expanduser().resolve()
     if not path.is_dir():
-        raise UsageError(
+        raise InvalidInput(
             f"{option('schemas')} {given}: there is no such directory",
             "it has to be a directory with schema files, such as orders-value.avsc",
-            exit_code=2,
         )
     return path
 

@@ -37,7 +37,7 @@ from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
 from kcluster.core.metadata.restored import restored_files
-from kcluster.errors import EXIT_UNKNOWN, CorruptLogError, UsageError
+from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.files.checked_replica import ReadOnlyFiles
 from kcluster.model import TopicPartition
 from kcluster.processes.small_files import make_private, replace_file
@@ -78,12 +78,11 @@ class Snapshot(msgspec.Struct, frozen=True):
 def check_snapshot_name(name: str) -> None:
     """Raises UsageError when a snapshot cannot have this name."""
     if not _NAME.fullmatch(name):
-        raise UsageError(
+        raise InvalidInput(
             f"invalid snapshot name {name!r}",
             "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
             " the first two",
             "kcluster snapshot save before-the-test",
-            exit_code=2,
         )
 
 
@@ -105,11 +104,10 @@ def find_snapshot(cluster: Path, name: str) -> Snapshot:
         if snapshot.name == name:
             return snapshot
     names = ", ".join(snapshot.name for snapshot in found)
-    raise UsageError(
+    raise NotFound(
         f"there is no snapshot {name}",
         f"snapshots: {names}" if names else "the cluster has none",
         "kcluster snapshot ls" if names else f"kcluster snapshot save {name}",
-        EXIT_UNKNOWN,
     )
 
 

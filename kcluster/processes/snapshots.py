@@ -17,7 +17,7 @@ import signal
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from kcluster.errors import CorruptLogError, UsageError
+from kcluster.errors import CorruptLogError, NotRunning, UsageError
 from kcluster.model import COORDINATOR
 from kcluster.processes import snapshot_files as files
 from kcluster.processes.server_process import ServerProcess
@@ -182,7 +182,7 @@ class Snapshots:
                 supervisor.signal(supervisor.processes[id], signal.SIGKILL)
             await supervisor.wait_ended(running)
         if supervisor.phase == "stopping":
-            raise UsageError("the cluster is being stopped", "", "kcluster up", exit_code=3)
+            raise NotRunning("the cluster is being stopped", "", "kcluster up")
         await supervisor.compactors.wait_ended(supervisor.processes)
 
     def _restore_brokers(self, snapshot: files.Snapshot) -> None:

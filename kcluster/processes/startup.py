@@ -21,7 +21,7 @@ import msgspec
 
 from kcluster import extras
 from kcluster.config.users import stored_warnings
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import SUPERVISOR
 from kcluster.processes import certificates
 from kcluster.processes.commands import Commands
@@ -256,12 +256,11 @@ def _security(up: c.Up, cluster: ClusterFile) -> Security:
         now.has_acls if up.has_acls is None else up.has_acls,
     )
     if cluster.transport == "tcp" and (wanted.mechanisms or wanted.has_acls):
-        raise UsageError(
+        raise InvalidInput(
             f"--transport tcp cannot be used with {option('auth')} or {option('acls')}",
             "every user of this machine could connect to the ports between the cluster's processes,"
             " where nobody has to sign in",
             f"kcluster up -c {up.name} --transport ipc",
-            2,
         )
     return wanted
 

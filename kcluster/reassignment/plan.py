@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import TopicPartition, counted
 
 Assignments = Mapping[TopicPartition, Sequence[int]]
@@ -228,15 +228,15 @@ def from_json(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
     try:
         file = msgspec.json.decode(text, type=_File)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise UsageError(
-            f"{name} is not a valid reassignment file", str(error), _EXAMPLE, 2
+        raise InvalidInput(
+            f"{name} is not a valid reassignment file", str(error), _EXAMPLE
         ) from None
     wanted: dict[TopicPartition, list[int]] = {}
     for each in file.partitions:
         tp = TopicPartition(each.topic, each.partition)
         if tp in wanted:
-            raise UsageError(
-                f"{name} contains {tp} twice", "each partition may occur once", _EXAMPLE, 2
+            raise InvalidInput(
+                f"{name} contains {tp} twice", "each partition may occur once", _EXAMPLE
             )
         wanted[tp] = each.replicas
     return wanted

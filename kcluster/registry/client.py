@@ -29,7 +29,7 @@ from kcluster import clock
 from kcluster.client import access
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
-from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, EXIT_USAGE, UsageError
+from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, InvalidInput, UsageError
 from kcluster.model import printable
 from kcluster.registry import retries
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
@@ -120,7 +120,7 @@ def split_url(text: str) -> tuple[str, str, str]:
         is_valid = False
     if not is_valid or re.search(r"[^!-~]|[?#]", url):
         why = "it has to be http://HOST:PORT or https://HOST:PORT, in ASCII; a path may follow"
-        raise UsageError("the URL of the schema registry is not valid", why, "", EXIT_USAGE)
+        raise InvalidInput("the URL of the schema registry is not valid", why)
     user, _, password = sign_in.partition(":")
     return url, unquote(user), unquote(password)
 

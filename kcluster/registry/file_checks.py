@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NoReturn
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Refused
 from kcluster.registry.schema_files import ENDINGS, Checked, SchemaFiles, _about, _File
@@ -79,7 +79,7 @@ def compare(
             f"new subjects: {printable(', '.join(new.given))}",
             f"old subjects: {printable(', '.join(earlier))}",
         ]
-        raise UsageError("nothing was compared", "\n".join(lines), "", EXIT_USAGE)
+        raise InvalidInput("nothing was compared", "\n".join(lines))
     return results, earlier
 
 

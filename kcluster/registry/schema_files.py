@@ -24,7 +24,7 @@ from urllib.parse import unquote
 
 import msgspec
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.files.encodings import decoded
 from kcluster.model import printable
 from kcluster.registry.client import (
@@ -104,7 +104,7 @@ def register_directory(
     """Register the schemas in a directory and below it. A file that is registered already gets no
     new version. `note` gets each of `SchemaFiles.notes`. Raises UsageError, which names a file."""
     if not Path(path).is_dir():
-        raise UsageError(f"there is no directory {path}", "", "", EXIT_USAGE)
+        raise InvalidInput(f"there is no directory {path}")
     files = SchemaFiles(client, [Path(path)])
     for each in files.notes:
         note(each)
@@ -134,20 +134,20 @@ class SchemaFiles:
             if place := places.get(path):
                 if not place.files:
                     why = f"the names of such files end with {', '.join(ENDINGS)}"
-                    raise UsageError(f"{path} has no files with schemas", why, "", EXIT_USAGE)
+                    raise InvalidInput(f"{path} has no files with schemas", why)
                 for each in place.files:
                     if kind in (None, SchemaType.JSON) and _has_data(each, _is_of_topic(each.stem)):
                         data.append(each)
                     else:
                         self._load(each, place, ())
             elif kind is None and _has_data(path, expects_schema=True):
-                raise UsageError(f"{path} is not a schema", _WHY_DATA, "", EXIT_USAGE)
+                raise InvalidInput(f"{path} is not a schema", _WHY_DATA)
             else:
                 place = beside[path.parent]
                 self._load(path, place, ()).subject = subject or place.subject_of(path)
         if data and not self._files:
             what = f"{data[0]} is not a schema, and no other file is one"
-            raise UsageError(what, _WHY_DATA, "", EXIT_USAGE)
+            raise InvalidInput(what, _WHY_DATA)
         unused = [each for each in data if _absolute(each) not in self._files]
         self.notes = [printable(f"{each} is left out: it is no schema") for each in unused]
         """The command prints these sentences, although they report no error."""
@@ -163,7 +163,7 @@ class SchemaFiles:
         for file in self._files.values():
             if (other := owners.setdefault(file.subject, file)) is not file:
                 what = f"{other.path} and {file.path} have the same subject, {file.subject}"
-                raise UsageError(what, "rename one of the files", "", EXIT_USAGE)
+                raise InvalidInput(what, "rename one of the files")
         self._add_import_paths()
 
     @property
@@ -297,7 +297,7 @@ class SchemaFiles:
         if kind is None:
             why = f"its name does not end with {', '.join(ENDINGS)}"
             what = f"the type of the schema in {path} is not known"
-            raise UsageError(what, why, "--type avro", EXIT_USAGE)
+            raise InvalidInput(what, why, "--type avro")
         file = _File(path, place.subject_of(path), kind, text)
         with _about(path):
             needed = class_of(kind).names_in(text)
@@ -490,7 +490,7 @@ def _read(path: Path) -> str:
 
 
 def _unreadable(error: OSError) -> NoReturn:
-    raise UsageError(f"cannot read {error.filename}", str(error.strerror), "", EXIT_USAGE) from None
+    raise InvalidInput(f"cannot read {error.filename}", str(error.strerror)) from None
 
 
 @contextlib.contextmanager

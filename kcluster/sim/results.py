@@ -18,7 +18,7 @@ from typing import IO, Final, Self
 import msgspec
 
 import kcluster
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.sim.faults import KINDS
 from kcluster.sim.rare import RARE_STATES
 from kcluster.sim.trial import Failure, Outcome, Trial
@@ -77,13 +77,13 @@ class ResultsFile:
         try:
             file = path.open("a+b")
         except OSError as error:
-            raise UsageError(f"cannot open {path}", str(error.strerror), "", 2) from error
+            raise InvalidInput(f"cannot open {path}", str(error.strerror)) from error
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             outcomes = _read(path, file, wanted)
         except BlockingIOError:
             file.close()
-            raise UsageError(f"{path} is in use", "another run appends to it", "", 1) from None
+            raise UsageError(f"{path} is in use", "another run appends to it") from None
         except BaseException:
             file.close()
             raise
@@ -117,14 +117,14 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, Outcome]:
                 outcome = msgspec.json.decode(line, type=Outcome)
                 outcomes[outcome.seed] = outcome
         except msgspec.DecodeError as error:
-            raise UsageError(f"{path} holds no results", str(error), "another file", 2) from error
+            raise InvalidInput(f"{path} holds no results", str(error), "another file") from error
         if found != wanted:
-            raise UsageError(
+            raise InvalidInput(
                 f"{path} holds results of another run", _difference(found, wanted),
-                f"another file, or rm {shlex.quote(str(path))}", 2,
+                f"another file, or rm {shlex.quote(str(path))}",
             )  # fmt: skip
     elif data and not data.startswith(b'{"code"'):
-        raise UsageError(f"{path} holds no results", "it is a file of something else", "", 2)
+        raise InvalidInput(f"{path} holds no results", "it is a file of something else")
     # Remove the incomplete line of a process that was killed while it wrote.
     file.truncate(whole)
     if not lines:

@@ -24,7 +24,7 @@ from typing import Self
 import msgspec
 
 from kcluster.check.seen import InvariantViolated
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.faults import Fault
 from kcluster.sim.mutant import Mutant
@@ -217,9 +217,9 @@ class Numbers:
         for part in text.split(",") if text else []:
             match = re.fullmatch(r"\s*(\d+)(-(\d*))?\s*", part)
             if match is None:
-                raise UsageError(
+                raise InvalidInput(
                     f"{part!r} is not a number of a fault", "and not a range of such numbers",
-                    "--without 3,7-9,12-", 2,
+                    "--without 3,7-9,12-",
                 )  # fmt: skip
             first = int(match[1])
             last = first if match[2] is None else int(match[3]) if match[3] else math.inf
@@ -255,6 +255,6 @@ def find_mutant(name: str) -> Mutant:
     if len(found) == 1:
         return ALL_MUTANTS[found[0]]
     what = f"{len(found)} mutants have {name!r} in their name" if found else f"no mutant {name!r}"
-    raise UsageError(
-        what, f"there are {', '.join(found or ALL_MUTANTS)}", "kcluster sim --mutant list", 2
+    raise InvalidInput(
+        what, f"there are {', '.join(found or ALL_MUTANTS)}", "kcluster sim --mutant list"
     )

@@ -14,7 +14,7 @@ from typing import Any, Final
 from urllib.parse import quote, unquote
 
 from kcluster.client_core.credentials import WITH_PASSWORD
-from kcluster.errors import EXIT_UNKNOWN, UsageError
+from kcluster.errors import NotFound, UsageError
 from kcluster.supervisor_client.find import ClusterFile, security_dir
 from kcluster.supervisor_client.passwords import ADMIN, password_file, read_password
 
@@ -180,7 +180,7 @@ def _quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-class UnknownPassword(UsageError):
+class UnknownPassword(NotFound):
     """The directory of the cluster has no password for a user, who may exist all the same."""
 
 
@@ -212,7 +212,7 @@ def client_settings(
         password = password or _known_password(secrets, user, cluster.name)
         return replace(found, mechanism=with_password[0], user=user, password=password)
     if user is not None and not found.certificate:
-        raise UsageError(
+        raise NotFound(
             f"cluster {cluster.name} has neither a password nor a certificate for user {user}",
             "its clients sign in with tokens, which kcluster does not make"
             if security.mechanisms
@@ -220,7 +220,6 @@ def client_settings(
             f"kcluster cert client {shlex.quote(user)} -c {cluster.name}"
             if security.has_tls and not security.mechanisms
             else f"kcluster up -c {cluster.name} --auth scram",
-            EXIT_UNKNOWN,
         )
     return replace(found, mechanism=TOKENS) if security.mechanisms else found
 
@@ -238,17 +237,15 @@ def _known_password(security_dir: Path, user: str, cluster: str) -> str:
         names = [unquote(path.name) for path in (security_dir / "passwords").glob("*")]
         near = [name for name in names if name.casefold() == user.casefold()]
         if near:
-            raise UsageError(
+            raise NotFound(
                 f"the password of user {user} is not known here",
                 f"there is one of {near[0]}, and names differ by their letter case",
                 f"--user {shlex.quote(near[0])}",
-                EXIT_UNKNOWN,
             )
         raise UnknownPassword(
             f"the password of user {user} is not known here",
             "only those that kcluster has made or was given are kept in the cluster's directory."
             " If another program has made the user, `kcluster user password` gives it a new one",
             f"kcluster user add {shlex.quote(user)} -c {cluster}",
-            EXIT_UNKNOWN,
         )
     return password

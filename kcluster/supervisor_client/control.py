@@ -20,7 +20,7 @@ import msgspec
 import zmq
 
 from kcluster import clock
-from kcluster.errors import EXIT_NOT_RUNNING, EXIT_TIMED_OUT, UsageError
+from kcluster.errors import EXIT_NOT_RUNNING, EXIT_TIMED_OUT, TimedOut
 from kcluster.forks import see_fork, watch
 from kcluster.limits import LIMITS
 from kcluster.model import COORDINATOR
@@ -48,7 +48,7 @@ FOLLOW_AGAIN_S = 2.0
 it assumes that the supervisor does not run."""
 
 
-class ControlTimeout(UsageError):
+class ControlTimeout(TimedOut):
     """The supervisor did not answer in time."""
 
 
@@ -227,7 +227,6 @@ class ControlClient:
             f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms",
             "it answers, but the command takes longer",
             f"kcluster status -c {self.name}",
-            EXIT_TIMED_OUT,
         )
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from kcluster.errors import EXIT_NOT_RUNNING, UsageError
+from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.model import address_text
 from kcluster.supervisor_client.listeners import OtherListener, local_host
 from kcluster.wire.security import Security
@@ -127,12 +127,11 @@ def check_name(name: str) -> str:
     if not is_name(name):
         from kcluster.supervisor_client.wording import command  # noqa: PLC0415 - rarely needed
 
-        raise UsageError(
+        raise InvalidInput(
             f"invalid cluster name {name!r}",
             "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
             " the first two",
             command(name="dev"),
-            exit_code=2,
         )
     return name
 
@@ -183,11 +182,10 @@ def is_saved(name: str) -> bool:
 def refuse_saved(name: str) -> None:
     """Raise UsageError for a saved name. For what needs a cluster of this machine."""
     if is_saved(name):
-        raise UsageError(
+        raise InvalidInput(
             f"{name} is the saved name of a cluster that kcluster does not run",
             "this needs the processes or files of a cluster on this machine",
             "kcluster ls",
-            exit_code=2,
         )
 
 
@@ -258,11 +256,10 @@ def ephemeral_bases() -> list[str]:
 
 def data_missing(name: str, hint: str = "") -> UsageError:
     """The error of all commands for a cluster that `is_data_missing`."""
-    return UsageError(
+    return NotRunning(
         f"cluster {name}: its data in {locate(name)} is not there",
         "mount its disk or move the directory back; if the data is lost, forget the cluster",
         hint or f"kcluster forget -c {name}",
-        EXIT_NOT_RUNNING,
     )
 
 
@@ -325,20 +322,18 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     if cluster is None:
         refuse_saved(name)
         if (renamed := _renamed(name)) is not None:
-            raise UsageError(
+            raise NotRunning(
                 f"the directory of cluster {name} is called {renamed} now",
                 "the name of a cluster is that of its directory",
                 f"kcluster up -c {renamed}",
-                EXIT_NOT_RUNNING,
             )
         known = [other for other, _ in list_clusters()]
-        raise UsageError(
+        raise NotRunning(
             f"there is no cluster {name}",
             f"clusters on this machine: {', '.join(known)}"
             if known
             else "none has been started here",
             f"kcluster up -c {name}",
-            EXIT_NOT_RUNNING,
         )
     return directory, cluster
 
@@ -358,11 +353,10 @@ def running_cluster(name: str) -> ClusterFile:
     run."""
     directory, cluster = recorded_cluster(name)
     if holder(directory) is None or not cluster.control_endpoint:
-        raise UsageError(
+        raise NotRunning(
             f"cluster {name} is not running",
             f"its data is in {directory}",
             f"kcluster up -c {name}",
-            EXIT_NOT_RUNNING,
         )
     return cluster
 

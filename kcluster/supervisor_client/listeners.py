@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.model import address_text
 
 WILDCARDS: Final = ("0.0.0.0", "::")
@@ -62,11 +62,10 @@ def split_hosts(text: str) -> list[str]:
     hosts = [_without_brackets(item.strip()) for item in text.split(",")]
     for host in hosts:
         if not _is_host(host):
-            raise UsageError(
+            raise InvalidInput(
                 f"{option('host')} {text}: {host!r} is not an address",
                 "it takes addresses of this machine without ports, separated by commas",
                 command(host="127.0.0.1,192.168.1.5", port=19092),
-                2,
             )
     return list(dict.fromkeys(hosts))
 
@@ -85,27 +84,24 @@ def check_advertise(text: str) -> str:
         listeners = " ".join(
             f"--listen 0.0.0.0:{port}={other}" for port, other in zip(ports, others, strict=False)
         )
-        raise UsageError(
+        raise InvalidInput(
             f"{advertise} {text} names {1 + len(others)} hosts",
             "a listener advertises one host, so each further one needs its own listener. Without "
             f"{advertise}, each client receives the address to which it has connected",
             f"kcluster up --advertise {first} {listeners}",
-            2,
         )
     if name in WILDCARDS:
-        raise UsageError(
+        raise InvalidInput(
             f"{advertise} {name}: clients cannot connect to that address",
             f"without {advertise}, each client receives the address to which it has connected",
             command(host=name),
-            2,
         )
     if not _is_host(name):
-        raise UsageError(
+        raise InvalidInput(
             f"{advertise} {text} is not a host",
             "it takes a name or an address without a port, because each broker has its own port",
             f"{command(advertise='myhost')}; for other ports kcluster up --listen "
             "0.0.0.0:29092=myhost:9092",
-            2,
         )
     return name
 
@@ -117,11 +113,10 @@ def parse_listen(text: str) -> OtherListener:
     name, advertised_port = _split(advertised)
     is_wrong_name = (advertised and not _is_host(name)) or name in WILDCARDS
     if not port or not _is_host(host) or is_wrong_name:
-        raise UsageError(
+        raise InvalidInput(
             f"--listen {text} is not ADDRESS:PORT=NAME",
             "brokers listen on ADDRESS, broker 1 on PORT, and clients receive NAME",
             "kcluster up --listen 0.0.0.0:29092=host.docker.internal",
-            2,
         )
     return OtherListener(host, port, name, advertised_port)
 

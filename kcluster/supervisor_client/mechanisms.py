@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.wording import command, option
 
 SCRAM: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")
@@ -22,12 +22,11 @@ def parse_mechanisms(text: str) -> tuple[str, ...]:
     for name in names:
         meant = SHORT_NAMES.get(name, (name,))
         if not set(meant) <= set(MECHANISMS) or (name == "NONE" and len(names) > 1):
-            raise UsageError(
+            raise InvalidInput(
                 f"{option('auth')} {text} is not a list of mechanisms",
                 "it takes scram, scram-sha-256, scram-sha-512, plain and oauthbearer, separated by"
                 " commas, or none alone",
                 command(auth="scram"),
-                2,
             )
         chosen.update(meant)
     return tuple(name for name in MECHANISMS if name in chosen)

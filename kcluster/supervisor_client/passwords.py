@@ -13,7 +13,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput
 
 ADMIN = "admin"
 """The user that every cluster with sign-in has. It may do everything."""
@@ -67,7 +67,7 @@ def given_password(path: Path) -> str:
     try:
         password = _first_line(path.expanduser())
     except OSError as error:
-        raise UsageError(f"cannot read {path}", str(error.strerror), "", EXIT_USAGE) from None
+        raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
     except UnicodeDecodeError:
         password = "\0"
     if "\0" in password:  # UTF-16 without a byte order mark also looks like this
@@ -79,7 +79,7 @@ def given_password(path: Path) -> str:
     else:
         why = "its first line is empty"
     hint = "write the password into the first line, and save the file as UTF-8"
-    raise UsageError(f"there is no password in {path}", why, hint, EXIT_USAGE)
+    raise InvalidInput(f"there is no password in {path}", why, hint)
 
 
 def _first_line(path: Path) -> str:

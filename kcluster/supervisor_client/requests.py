@@ -12,7 +12,7 @@ import itertools
 from collections.abc import Sequence
 from typing import Any
 
-from kcluster.errors import EXIT_TIMED_OUT, RemoteProtocolError, UsageError
+from kcluster.errors import NotRunning, RemoteProtocolError, TimedOut
 from kcluster.supervisor_client.control import BusClient
 from kcluster.wire import bus
 from kcluster.wire.apis import api_of
@@ -50,11 +50,10 @@ class KafkaConnection:
         )
         if self.process.id not in answers:
             self._servers.hang_up(self.process)
-            raise UsageError(
+            raise TimedOut(
                 f"broker {self.process.id} did not answer {api.name} in {timeout_ms} ms",
                 "the broker or the coordinator is busy, paused or not running",
                 "kcluster status",
-                EXIT_TIMED_OUT,
             )
         body = b"".join(answers[self.process.id][1])
         answered, position = parse_response_header(body, api.key, version)
@@ -70,9 +69,8 @@ def any_broker(
     for state in states:
         if state.id >= 0 and state.state == "running":
             return KafkaConnection(state, servers)
-    raise UsageError(
+    raise NotRunning(
         f"no broker of cluster {name} is running",
         "all are stopped, killed or paused",
         f"kcluster start-broker --all -c {name}",
-        3,
     )

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import data_home, is_name, is_saved, saved_file
 
 
@@ -69,7 +69,7 @@ def refuse_read_only(name: str, what: str, hint: str = "kcluster ls") -> None:
     """Raise UsageError for a read-only name. `what` names the command or option that is refused."""
     if (saved := read_saved(name)) is not None and saved.is_read_only:
         why = f"it was saved with --save-read-only, for the cluster at {saved.bootstrap}"
-        raise UsageError(f"{what} is refused: the name {name} is read-only", why, hint, EXIT_USAGE)
+        raise InvalidInput(f"{what} is refused: the name {name} is read-only", why, hint)
 
 
 def saved_names() -> list[str]:

@@ -125,4 +125,4 @@ def checked_configs(given: Mapping[str, str]) -> Start:
             if words.text:
                 why = why.replace(f"`{whole.up}", f"`{whole.text}")
             why = why.replace(f"`{words.up}`", f"`{option(name)}`")
-        raise UsageError(error.what, why, error.hint, error.exit_code) from None
+        raise error.reworded(why=why) from None

@@ -107,7 +107,7 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
         return cls(error.what, error.why, error.hint, error.exit_code)
 
     def error(self) -> UsageError:
-        return UsageError(self.what, self.why, self.hint, self.exit_code)
+        return UsageError.kind_of(self.exit_code)(self.what, self.why, self.hint)
 
 
 class Running(msgspec.Struct, frozen=True, tag=True):

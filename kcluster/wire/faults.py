@@ -15,7 +15,7 @@ from typing import ClassVar, Final, TypeAlias
 
 import msgspec
 
-from kcluster.errors import EXIT_USAGE, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import COORDINATOR, SUPERVISOR, process_meant
 from kcluster.wire.request_fault import RequestFault
 
@@ -149,7 +149,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         if self.reorder and not self.delay_ms:
             problem = "messages overtake each other only when they are delayed"
         if problem:
-            raise UsageError("the link cannot have this fault", problem, LINK_EXAMPLE, EXIT_USAGE)
+            raise InvalidInput("the link cannot have this fault", problem, LINK_EXAMPLE)
 
 
 class ClientFault(MessageFault, frozen=True, tag="clients"):
@@ -205,7 +205,7 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
         if self.only not in ("", REQUESTS, ANSWERS):
             problem = f"it can affect only {REQUESTS} or only {ANSWERS}, not {self.only!r}"
         if problem:
-            raise UsageError("clients cannot have this fault", problem, CLIENTS_EXAMPLE, EXIT_USAGE)
+            raise InvalidInput("clients cannot have this fault", problem, CLIENTS_EXAMPLE)
 
 
 class DiskFault(msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
@@ -263,7 +263,7 @@ class DiskFault(msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
         elif not (self.is_full or self.errno or self.delay_ms):
             problem = "it needs one of --full, --slow and --error"
         if problem:
-            raise UsageError("the disk cannot have this fault", problem, DISK_EXAMPLE, EXIT_USAGE)
+            raise InvalidInput("the disk cannot have this fault", problem, DISK_EXAMPLE)
 
 
 Fault: TypeAlias = LinkFault | ClientFault | RequestFault | DiskFault
@@ -351,7 +351,7 @@ def _ids(side: str, text: str) -> list[int]:
 
 
 def _not_a_link(text: str, why: str) -> UsageError:
-    return UsageError(f"{text!r} is not a link", why, LINK_EXAMPLE, EXIT_USAGE)
+    return InvalidInput(f"{text!r} is not a link", why, LINK_EXAMPLE)
 
 
 def _side(ids: Iterable[int]) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import TypeVar
 
-from kcluster.errors import EXIT_USAGE, ErrorCode, UsageError
+from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.wire.apis import APIS
 from kcluster.wire.request_fault import EXAMPLE
 
@@ -52,5 +52,5 @@ def _meant(
         similar = difflib.get_close_matches(plain, found, 3, 0.6)
         near = [name for name in names if _plain(name) in similar]
         why = f"similar names: {', '.join(near)}" if near else f"no {what} has a similar name"
-        raise UsageError(f"{text!r} is no {what} of Kafka's protocol", why, example, EXIT_USAGE)
+        raise InvalidInput(f"{text!r} is no {what} of Kafka's protocol", why, example)
     return number

@@ -7,7 +7,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from kcluster.errors import EXIT_USAGE, ErrorCode, UsageError
+from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.model import COORDINATOR
 
 EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOLLOWER"
@@ -113,4 +113,4 @@ class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag
         elif self.topic and self.api is not None and not has_topics(APIS[self.api].request):
             problem = f"{APIS[self.api].name} requests name no topics"
         if problem:
-            raise UsageError("requests cannot have this fault", problem, EXAMPLE, EXIT_USAGE)
+            raise InvalidInput("requests cannot have this fault", problem, EXAMPLE)
