@@ -70,9 +70,13 @@ if TYPE_CHECKING:
         GroupListing,
         GroupMember,
         GroupOffset,
+        LogDir,
+        NewTopic,
         Offset,
         OpenTransaction,
         Partition,
+        PartitionReassignment,
+        ReplicaInfo,
         Topic,
         TransactionDescription,
         TransactionListing,
@@ -101,10 +105,11 @@ __all__ = [
     "AsyncTransaction", "AuthenticationFailed", "Broker", "ClientSecurity", "ClusterDescription",
     "Compression", "Config", "Consumed", "Consumer", "ConsumerSettings", "CreatedTopic",
     "Delivered", "Delivery", "Election", "ErrorCode", "Failed", "From", "Group", "GroupListing",
-    "GroupMember", "GroupOffset", "Header", "Lost", "MembershipSettings", "Message", "Offset",
-    "OpenTransaction", "Operation", "Outcome", "Partition", "Patience", "Pause", "Place",
-    "Producer", "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record",
-    "Revoked", "ShareConsumer", "ShareSettings", "Topic", "TopicPartition", "Transaction",
+    "GroupMember", "GroupOffset", "Header", "LogDir", "Lost", "MembershipSettings", "Message",
+    "NewTopic", "Offset", "OpenTransaction", "Operation", "Outcome", "Partition",
+    "PartitionReassignment", "Patience", "Pause", "Place", "Producer", "ProducerFailed",
+    "ProducerFenced", "ProducerSettings", "Progress", "Record", "ReplicaInfo", "Revoked",
+    "ShareConsumer", "ShareSettings", "Topic", "TopicPartition", "Transaction",
     "TransactionAborted", "TransactionDescription", "TransactionListing", "Transport", "UsageError",
 ]  # fmt: skip
 
@@ -128,8 +133,8 @@ _NAMES: Final = {
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
         "Broker ClusterDescription Config CreatedTopic Election Group GroupListing GroupMember"
-        " GroupOffset Offset OpenTransaction Partition Topic TransactionDescription"
-        " TransactionListing"
+        " GroupOffset LogDir NewTopic Offset OpenTransaction Partition PartitionReassignment"
+        " ReplicaInfo Topic TransactionDescription TransactionListing"
     ),
     "client_core.share_consumer": "ShareSettings",
     "client_core.share_records": "Acknowledged Acquired Outcome",

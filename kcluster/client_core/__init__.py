@@ -25,8 +25,9 @@ time, sends their requests and gives them the responses.
     share_consumer  a member of a share group. `share_membership` sends its heartbeats,
                     `share_session` its requests to one leader, and `share_records` finds the
                     acquired records in a response
-    admin           runs the operations of `operations`, `group_operations` and
-                    `transaction_operations`; see also `results`. `share_operations` has the
+    admin           runs the operations of `operations`, `group_operations`,
+                    `transaction_operations` and `replica_operations`;
+                    see also `results`. `share_operations` has the
                     requests that only share groups need, and `group_types` those that describe
                     each type of group
 

@@ -213,20 +213,60 @@ def create_topic(
     """Create a topic. -1 stands for the cluster's default.
 
     Raises ApiError, with TOPIC_ALREADY_EXISTS if there is one with this name."""
-    wanted = ct.CreatableTopic(
-        name=name,
-        num_partitions=partitions,
-        replication_factor=replicas,
-        configs=[
-            ct.CreatableTopicConfig(name=key, value=value) for key, value in (configs or {}).items()
-        ],
+    [created] = yield from create_topics([r.NewTopic(name, partitions, replicas, configs or {})])
+    return created
+
+
+def create_topics(
+    topics: Sequence[r.NewTopic], *, validate_only: bool = False
+) -> Operation[list[r.CreatedTopic]]:
+    """Create topics with one request. With `validate_only`, the cluster only checks them.
+
+    Raises ApiError for the first topic that is refused; others may have been created."""
+    created = []
+    for name, result in (yield from try_create_topics(topics, validate_only=validate_only)).items():
+        if isinstance(result, ApiError):
+            refuse(result.code, result.message, name if len(topics) > 1 else "")
+        else:
+            created.append(result)
+    return created
+
+
+def try_create_topics(
+    topics: Sequence[r.NewTopic], *, validate_only: bool = False
+) -> Operation[dict[str, r.CreatedTopic | ApiError]]:
+    """Create topics with one request. Returns the result or the error of each, in their order."""
+    wanted = [
+        ct.CreatableTopic(
+            name=topic.name,
+            num_partitions=topic.partitions,
+            replication_factor=topic.replicas,
+            assignments=[
+                ct.CreatableReplicaAssignment(partition_index=index, broker_ids=brokers)
+                for index, brokers in enumerate(topic.assignments)
+            ],
+            configs=[
+                ct.CreatableTopicConfig(name=key, value=str(value))
+                for key, value in topic.configs.items()
+            ],
+        )
+        for topic in topics
+    ]
+    request = ct.CreateTopicsRequest(
+        topics=wanted, timeout_ms=ORDER_MS, validate_only=validate_only
     )
-    response = yield from ordered(
-        ct.CreateTopicsRequest(topics=[wanted], timeout_ms=ORDER_MS),
+    results = {result.name: result for result in (yield from ordered(request)).topics}
+    return {topic.name: _created(results[topic.name], validate_only) for topic in topics}
+
+
+def _created(result: ct.CreatableTopicResult, with_configs: bool) -> r.CreatedTopic | ApiError:
+    if result.error_code:
+        return ApiError(ErrorCode(result.error_code), result.error_message)
+    listed = result.configs or () if with_configs else ()
+    values = {config.name: config.value for config in listed if config.value is not None}
+    return r.CreatedTopic(
+        result.name, result.num_partitions, result.replication_factor, values or None
     )
-    [created] = response.topics
-    refuse(created.error_code, created.error_message)
-    return r.CreatedTopic(name, created.num_partitions, created.replication_factor)
 
 
 def delete_topics(*names: str) -> Operation[None]:
@@ -325,10 +365,14 @@ def alter_configs(
     changes: Mapping[str, str] | None = None,
     removed: Sequence[str] = (),
     kind: str = "topic",
+    *,
+    validate_only: bool = False,
 ) -> Operation[None]:
     """Set the configs in `changes`, and reset those in `removed` to their defaults.
 
-    Other configs stay as they are. Raises ApiError when one is refused; then none is changed."""
+    `name` and `kind` are as for `configs`; the broker "" stands for all brokers. Other configs stay
+    as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError when one
+    is refused; then none is changed."""
     altered = [
         ac.AlterableConfig(name=key, config_operation=SET, value=value)
         for key, value in (changes or {}).items()
@@ -342,7 +386,7 @@ def alter_configs(
     broker = _broker_for_configs(kind, name)
     response = yield from settled(
         broker,
-        ac.IncrementalAlterConfigsRequest(resources=[resource]),
+        ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only),
         ORDER_MS + 5_000 if broker == ANY else None,
     )
     [result] = response.responses
@@ -460,7 +504,7 @@ def at_leaders(
                 Ask(leader, request(some), timeout_ms=timeout_ms) for leader, some in asked
             ]
             for (leader, _), response in zip(asked, responses, strict=True):
-                for tp, part in _parts(() if response is None else topics_of(response)):
+                for tp, part in partition_results(() if response is None else topics_of(response)):
                     code = ErrorCode(part.error_code)
                     if code in ASK_AGAIN and not (
                         keeps_refusals and code is ErrorCode.REQUEST_TIMED_OUT
@@ -476,7 +520,8 @@ def at_leaders(
     return dict(sorted(found.items()))
 
 
-def _parts(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
+def partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
+    """Each partition in these topics of a response, with its part of the response."""
     for topic in topics:
         for part in topic.partitions:
             yield TopicPartition(topic.name, part.partition_index), part

@@ -32,9 +32,10 @@ IDEMPOTENT: Final = frozenset(
     {
         "DescribeConfigs", "IncrementalAlterConfigs", "DescribeAcls", "CreateAcls",
         "DescribeClientQuotas", "AlterClientQuotas", "DescribeUserScramCredentials",
+        "ListPartitionReassignments", "AlterPartitionReassignments", "UnregisterBroker",
     }
 )  # fmt: skip
-"""The requests that have the same result when they are carried out twice."""
+"""The requests that leave the cluster in the same state when they are carried out twice."""
 
 RESULTS: Final = {
     "CreateTopics": "topics",

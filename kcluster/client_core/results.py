@@ -1,10 +1,11 @@
-"""The results of the methods of Admin.
+"""The results of the methods of Admin, and the description of a topic to create.
 
 They have no error codes: when the cluster refuses a request, the method raises ApiError.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -55,10 +56,23 @@ class Topic(msgspec.Struct, frozen=True):
         return max((len(each.replicas) for each in self.partitions), default=0)
 
 
+class NewTopic(msgspec.Struct, frozen=True):
+    """A topic for `Admin.create_topics`. -1 stands for the cluster's default."""
+
+    name: str
+    partitions: int = -1
+    replicas: int = -1
+    configs: Mapping[str, str] = {}
+    assignments: Sequence[list[int]] = ()
+    """The broker ids of each partition, in place of `partitions` and `replicas`."""
+
+
 class CreatedTopic(msgspec.Struct, frozen=True):
     name: str
     partitions: int
     replication_factor: int
+    configs: dict[str, str] | None = None
+    """With `validate_only`, all configs that the topic would have, if the broker reveals them."""
 
 
 class Config(msgspec.Struct, frozen=True):
@@ -89,6 +103,38 @@ class Election(msgspec.Struct, frozen=True):
     error: str | None
     """Name of Kafka's error code; None when a leader was elected."""
     message: str | None
+
+
+class PartitionReassignment(msgspec.Struct, frozen=True):
+    """A reassignment that is in progress. All fields have broker ids."""
+
+    replicas: list[int]
+    """The present replicas, with those that are being added or removed."""
+    adding: list[int]
+    removing: list[int]
+
+
+class ReplicaInfo(msgspec.Struct, frozen=True):
+    """A replica in a log directory."""
+
+    size_bytes: int
+    offset_lag: int
+    """How far the log ends before the high watermark that this broker knows."""
+    is_future: bool
+    """Whether this copy is being written to replace that in another directory of the broker."""
+
+
+class LogDir(msgspec.Struct, frozen=True):
+    """A log directory of a broker."""
+
+    broker: int
+    path: str
+    error: str | None
+    """Name of Kafka's error code, such as KAFKA_STORAGE_ERROR when the directory is offline."""
+    total_bytes: int
+    """The size of the volume; -1, like `usable_bytes`, when the broker does not report it."""
+    usable_bytes: int
+    replicas: dict[TopicPartition, ReplicaInfo]
 
 
 class GroupListing(msgspec.Struct, frozen=True):

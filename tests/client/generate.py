@@ -29,8 +29,8 @@ CLIENTS = {
 
 OPERATIONS = {
     "operations": (
-        "cluster topics create_topic delete_topics add_partitions elect_leaders configs"
-        " alter_configs led offsets delete_records"
+        "cluster topics create_topic create_topics delete_topics add_partitions elect_leaders"
+        " configs alter_configs led offsets delete_records"
     ),
     "group_operations": (
         "groups describe_group describe_groups delete_group committed commit delete_offsets"
@@ -39,8 +39,13 @@ OPERATIONS = {
     "transaction_operations": (
         "transactions describe_transactions open_transactions fence_producer abort_transaction"
     ),
+    "replica_operations": (
+        "list_partition_reassignments alter_partition_reassignments unregister_broker"
+        " describe_log_dirs"
+    ),
 }
-"""The functions of `client_core` that are methods of Admin, by their modules."""
+"""The functions of `client_core` that are methods of Admin, by their modules. A method imports its
+module when it is called, so that a command loads only the messages that it sends."""
 
 HEAD = '''"""The methods of {client} that wait. `tests.client.generate` writes this file."""
 
@@ -51,7 +56,7 @@ from kcluster.client.in_event_loop import AsyncRunner
 from kcluster.client.in_threads import {runner}
 from kcluster.client.interrupts import public
 from kcluster.client.{module} import {calls}
-from kcluster.client_core import {operations}, results
+from kcluster.client_core import operations, results
 
 class {client}Methods({calls}, {base}):
 '''
@@ -87,10 +92,13 @@ class Source:
         parameters = re.sub(r"^self(, )?", "", ast.unparse(given))
         signature = f"(self{parameters and ', '}{parameters}) -> {ast.unparse(result.slice)}"
         signature = re.sub(r"\br\.", "results.", signature)
+        package, _, module = self.module.partition(".")
+        late = f"        from kcluster.{package} import {module}  # noqa: PLC0415\n\n"
         return (
             "    @public\n"
             f"    {'async ' * is_async}def {name.removeprefix(PREFIX)}{signature}:\n"
             f"        {_docstring(function)}\n"
+            f"{late if module.endswith('_operations') else ''}"
             f"        return {'await ' * is_async}self._run({call.format(', '.join(passed))})\n"
         )
 
@@ -133,7 +141,7 @@ def files() -> Iterator[tuple[Path, str]]:
             text = HEAD.format(
                 client=client, module=module, calls=calls, runner=runner,
                 base="AsyncRunner" if is_async else runner,
-                imports="\n".join(imports.values()), operations=", ".join(OPERATIONS),
+                imports="\n".join(imports.values()),
             )  # fmt: skip
             text += "\n".join(at.method(one, call, is_async=is_async) for at, one, call in methods)
             file_name = re.sub(r"\B([A-Z])", r"_\1", client).lower()

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from kcluster.client.admin_calls import AdminCalls
 from kcluster.client.in_event_loop import AsyncRunner
 from kcluster.client.interrupts import public
-from kcluster.client_core import group_operations, operations, results, transaction_operations
+from kcluster.client_core import operations, results
 from kcluster.client_core.operations import (
     LATEST,
     ORDER_MS,
@@ -48,6 +48,17 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         )
 
     @public
+    async def create_topics(
+        self, topics: Sequence[results.NewTopic], *, validate_only: bool = False
+    ) -> list[results.CreatedTopic]:
+        """Create topics with one request. With `validate_only`, the cluster only checks them.
+
+        Raises ApiError for the first topic that is refused; others may have been created."""
+        return await self._run(
+            self._do(operations.create_topics(topics, validate_only=validate_only))
+        )
+
+    @public
     async def delete_topics(self, *names: str) -> None:
         """Delete topics with all their records.
 
@@ -82,12 +93,19 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         changes: Mapping[str, str] | None = None,
         removed: Sequence[str] = (),
         kind: str = "topic",
+        *,
+        validate_only: bool = False,
     ) -> None:
         """Set the configs in `changes`, and reset those in `removed` to their defaults.
 
-        Other configs stay as they are. Raises ApiError when one is refused; then none is
-        changed."""
-        return await self._run(self._do(operations.alter_configs(name, changes, removed, kind)))
+        `name` and `kind` are as for `configs`; the broker "" stands for all brokers. Other configs
+        stay as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError
+        when one is refused; then none is changed."""
+        return await self._run(
+            self._do(
+                operations.alter_configs(name, changes, removed, kind, validate_only=validate_only)
+            )
+        )
 
     @public
     async def led(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
@@ -125,12 +143,16 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
 
         Raises ApiError when the list would be incomplete, because some groups have no coordinator
         or a broker does not respond until the operation times out."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(self._do(group_operations.groups()))
 
     @public
     async def describe_group(self, group: str) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(self._do(group_operations.describe_group(group)))
 
     @public
@@ -141,6 +163,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
 
         `with_offsets` adds the committed offsets, or the start offsets of a share group, with the
         lag and the start and end of the logs."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(
             self._do(group_operations.describe_groups(names, with_offsets=with_offsets))
         )
@@ -151,6 +175,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
 
         Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
         exist."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(self._do(group_operations.delete_group(group)))
 
     @public
@@ -167,6 +193,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         are left out. With `require_stable`, which only consumer groups have, wait for the end of
         open transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
         coordinator refuses the group or one of the partitions."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(
             self._do(group_operations.committed(group, partitions, require_stable=require_stable))
         )
@@ -186,6 +214,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         whether the group must be a share group; with None it may have any type. A group that does
         not exist is created: as a share group if `share` is True. `metadata` has the texts that are
         stored with offsets; share groups have none. Raises ApiError when the group has members."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(
             self._do(group_operations.commit(group, offsets, share=share, metadata=metadata))
         )
@@ -196,11 +226,15 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
 
         Raises ApiError when members of the group are subscribed to their topics. A share group must
         have no members, and `partitions` must have all partitions of their topics."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(self._do(group_operations.delete_offsets(group, partitions)))
 
     @public
     async def coordinator(self, group: str) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
+        from kcluster.client_core import group_operations  # noqa: PLC0415
+
         return await self._run(self._do(group_operations.coordinator(group)))
 
     @public
@@ -209,6 +243,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
 
         The list is always complete. Raises ApiError when some ids have no coordinator until the
         operation times out."""
+        from kcluster.client_core import transaction_operations  # noqa: PLC0415
+
         return await self._run(self._do(transaction_operations.transactions()))
 
     @public
@@ -216,6 +252,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         self, ids: Iterable[str] | None = None
     ) -> list[results.Transaction]:
         """Describe all transactional ids, or those of `ids` that exist, sorted."""
+        from kcluster.client_core import transaction_operations  # noqa: PLC0415
+
         return await self._run(self._do(transaction_operations.describe_transactions(ids)))
 
     @public
@@ -224,6 +262,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
     ) -> list[results.OpenTransaction]:
         """The transactions that are open in the logs of these partitions, or of all that have a
         leader. They are sorted by partition and offset."""
+        from kcluster.client_core import transaction_operations  # noqa: PLC0415
+
         return await self._run(self._do(transaction_operations.open_transactions(partitions)))
 
     @public
@@ -232,6 +272,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
 
         When this returns, consumers read past the transaction. A new producer can use the id at
         once. An id that does not exist is created, as in Kafka."""
+        from kcluster.client_core import transaction_operations  # noqa: PLC0415
+
         return await self._run(self._do(transaction_operations.fence_producer(transactional_id)))
 
     @public
@@ -241,6 +283,51 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         Raises ApiError with INVALID_TXN_STATE when no transaction begins at this offset, and when
         its coordinator will still end it. `fence_producer` aborts such a transaction in all of its
         partitions."""
+        from kcluster.client_core import transaction_operations  # noqa: PLC0415
+
         return await self._run(
             self._do(transaction_operations.abort_transaction(partition, first_offset))
         )
+
+    @public
+    async def list_partition_reassignments(
+        self,
+    ) -> dict[TopicPartition, results.PartitionReassignment]:
+        """The reassignments that are in progress, by partition."""
+        from kcluster.client_core import replica_operations  # noqa: PLC0415
+
+        return await self._run(self._do(replica_operations.list_partition_reassignments()))
+
+    @public
+    async def alter_partition_reassignments(
+        self, targets: Mapping[TopicPartition, list[int] | None]
+    ) -> None:
+        """Start to move each partition to these brokers, of which the first is the preferred
+        leader. None in place of the brokers cancels the reassignment of a partition.
+
+        This returns before the records are copied; `list_partition_reassignments` shows what is
+        still in progress. Raises ApiError for the first partition that is refused; others may have
+        been accepted."""
+        from kcluster.client_core import replica_operations  # noqa: PLC0415
+
+        return await self._run(self._do(replica_operations.alter_partition_reassignments(targets)))
+
+    @public
+    async def unregister_broker(self, broker: int) -> None:
+        """Remove a broker that has stopped from the metadata of the cluster.
+
+        Raises ApiError with BROKER_ID_NOT_REGISTERED if the cluster has no such broker. A kcluster
+        cluster responds with INVALID_REQUEST while the broker runs or has replicas."""
+        from kcluster.client_core import replica_operations  # noqa: PLC0415
+
+        return await self._run(self._do(replica_operations.unregister_broker(broker)))
+
+    @public
+    async def describe_log_dirs(self, brokers: Iterable[int] | None = None) -> list[results.LogDir]:
+        """The log directories of these brokers, or of all that run, with the sizes of their
+        replicas.
+
+        Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
+        from kcluster.client_core import replica_operations  # noqa: PLC0415
+
+        return await self._run(self._do(replica_operations.describe_log_dirs(brokers)))

@@ -1,0 +1,110 @@
+"""The operations of Admin on the placement of replicas. Each is a generator.
+
+Sources: KIP-455 for reassignments, KIP-113 for log directories, KIP-631 for UnregisterBroker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from kcluster.client_core import results as r
+from kcluster.client_core.admin import ANY, Operation
+from kcluster.client_core.operations import (
+    ORDER_MS,
+    answered,
+    cluster,
+    partition_results,
+    refuse,
+    settled,
+)
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import TopicPartition, by_topic
+from kcluster.wire.messages import alter_partition_reassignments as ar
+from kcluster.wire.messages.describe_log_dirs import DescribeLogDirsRequest
+from kcluster.wire.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
+from kcluster.wire.messages.unregister_broker import UnregisterBrokerRequest
+
+
+def list_partition_reassignments() -> Operation[dict[TopicPartition, r.PartitionReassignment]]:
+    """The reassignments that are in progress, by partition."""
+    response = yield from settled(ANY, ListPartitionReassignmentsRequest(timeout_ms=ORDER_MS))
+    refuse(response.error_code, response.error_message)
+    return {
+        tp: r.PartitionReassignment(part.replicas, part.adding_replicas, part.removing_replicas)
+        for tp, part in partition_results(response.topics)
+    }
+
+
+def alter_partition_reassignments(
+    targets: Mapping[TopicPartition, list[int] | None],
+) -> Operation[None]:
+    """Start to move each partition to these brokers, of which the first is the preferred leader.
+    None in place of the brokers cancels the reassignment of a partition.
+
+    This returns before the records are copied; `list_partition_reassignments` shows what is still
+    in progress. Raises ApiError for the first partition that is refused; others may have been
+    accepted."""
+    for tp, error in (yield from try_alter_partition_reassignments(targets)).items():
+        refuse(error.code, error.message, str(tp))
+
+
+def try_alter_partition_reassignments(
+    targets: Mapping[TopicPartition, list[int] | None],
+) -> Operation[dict[TopicPartition, ApiError]]:
+    """Start or cancel reassignments with one request, and return the errors of the partitions that
+    are refused. Raises ApiError when the whole request is refused."""
+    topics = [
+        ar.ReassignableTopic(
+            name=topic,
+            partitions=[
+                ar.ReassignablePartition(
+                    partition_index=index, replicas=targets[TopicPartition(topic, index)]
+                )
+                for index in indexes
+            ],
+        )
+        for topic, indexes in by_topic(targets).items()
+    ]
+    request = ar.AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=ORDER_MS)
+    response = yield from settled(ANY, request)
+    refuse(response.error_code, response.error_message)
+    return {
+        tp: ApiError(ErrorCode(part.error_code), part.error_message)
+        for tp, part in partition_results(response.responses)
+        if part.error_code
+    }
+
+
+def unregister_broker(broker: int) -> Operation[None]:
+    """Remove a broker that has stopped from the metadata of the cluster.
+
+    Raises ApiError with BROKER_ID_NOT_REGISTERED if the cluster has no such broker. A kcluster
+    cluster responds with INVALID_REQUEST while the broker runs or has replicas."""
+    response = yield from settled(ANY, UnregisterBrokerRequest(broker_id=broker))
+    refuse(response.error_code, response.error_message)
+
+
+def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.LogDir]]:
+    """The log directories of these brokers, or of all that run, with the sizes of their replicas.
+
+    Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
+    running = [broker.id for broker in (yield from cluster()).brokers]
+    directories: list[r.LogDir] = []
+    for broker in running if brokers is None else brokers:
+        if broker not in running:
+            raise ApiError(ErrorCode.BROKER_NOT_AVAILABLE, f"broker {broker} does not run")
+        # The request is not repeated for the error of a directory, which may be offline for good.
+        response = yield from answered(broker, DescribeLogDirsRequest(topics=None))
+        refuse(response.error_code)
+        if not response.results:
+            # Before version 3 a refusal has no error code (Java's KafkaAdminClient does the same).
+            raise ApiError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+        for result in response.results:
+            replicas = {
+                tp: r.ReplicaInfo(part.partition_size, part.offset_lag, part.is_future_key)
+                for tp, part in partition_results(result.topics)
+            }
+            error = ErrorCode(result.error_code).name if result.error_code else None
+            sizes = result.total_bytes, result.usable_bytes
+            directories.append(r.LogDir(broker, result.log_dir, error, *sizes, replicas))
+    return directories
