@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Annotated, Any
 
 import typer
 
 from kcluster.cli import acl_rules, output
 from kcluster.cli.acl_rules import Chosen, word
-from kcluster.cli.kafka import admin_of, refuse, where
+from kcluster.cli.kafka import admin_of, refusal, refusing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -20,10 +20,10 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
-from kcluster.client_core.admin import ANY
-from kcluster.client_core.operations import settled
+from kcluster.client_core.security_operations import try_create_acls
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
-from kcluster.errors import InvalidInput
+from kcluster.errors import ApiError, ErrorCode, InvalidInput
+from kcluster.limits import LIMITS
 from kcluster.model import printable
 from kcluster.wire.acl import (
     EVERYBODY,
@@ -35,7 +35,6 @@ from kcluster.wire.acl import (
     Pattern,
     Permission,
     Resource,
-    acl_in_response,
 )
 
 app = typer.Typer(
@@ -90,7 +89,7 @@ Patterns = Annotated[
 
 
 def _chosen(context: typer.Context) -> Chosen:
-    """What the options of `add`, `ls` or `rm` describe. They have the same names in all three."""
+    """Collect the options of `add`, `ls` or `rm`, which have the same names in all three."""
 
     def given(option: str) -> Sequence[str]:
         return context.params.get(option) or ()
@@ -158,27 +157,14 @@ def add(
 
 
 def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
-    from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
-
-    creations = [
-        AclCreation(
-            resource_type=rule.resource,
-            resource_name=rule.name,
-            resource_pattern_type=rule.pattern,
-            principal=rule.principal,
-            host=rule.host,
-            operation=rule.operation,
-            permission_type=rule.permission,
-        )
-        for rule in rules
-    ]
-    results = admin.do(settled(ANY, CreateAclsRequest(creations=creations))).results
-    for rule, result in zip(rules, results, strict=True):
-        what = f"the ACL was not created: {_sentence(rule)}"
-        # Only the message tells this refusal from that of an invalid ACL.
-        is_full = "ACLs, which is the maximum" in (result.error_message or "")
-        hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
-        refuse(what, result.error_code, result.error_message, hint)
+    errors = admin.do(try_create_acls(rules))
+    for rule in rules:
+        if error := errors.get(rule):
+            # A cluster with the most ACLs responds with the same code as for an invalid ACL.
+            is_invalid = error.code is ErrorCode.INVALID_REQUEST
+            is_full = is_invalid and len(admin.describe_acls()) >= LIMITS.acls
+            hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
+            raise refusal(f"the ACL was not created: {_sentence(rule)}", error, hint)
         output.tick(_sentence(rule))
 
 
@@ -205,8 +191,8 @@ def ls(
     with admin_of(cluster, bootstrap) as admin:
         found = {
             acl
-            for asked in acl_rules.filters(chosen)
-            for acl in _described(admin, asked, where(cluster, bootstrap))
+            for matching in acl_rules.filters(chosen)
+            for acl in _described(admin, matching, where(cluster, bootstrap))
             if not users or acl.principal in users
         }
     rows = sorted(found)
@@ -231,19 +217,9 @@ def _fields(acl: Acl) -> dict[str, str]:
     }
 
 
-def _described(admin: Admin, asked: AclFilter, at: str) -> Iterable[Acl]:
-    from kcluster.wire.messages.describe_acls import DescribeAclsRequest
-
-    response = admin.do(settled(ANY, DescribeAclsRequest(**asked.request_fields())))
-    refuse(
-        "the ACLs could not be read",
-        response.error_code,
-        response.error_message,
-        f"kcluster topic ls{at}",
-    )
-    for resource in response.resources:
-        for each in resource.acls:
-            yield acl_in_response(resource, each)
+def _described(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
+    with refusing("the ACLs could not be read", f"kcluster topic ls{at}"):
+        return admin.describe_acls(matching)
 
 
 @app.command()
@@ -277,26 +253,12 @@ def rm(
             "a resource or a user is required",
             "kcluster acl rm --help",
         )
-    with admin_of(cluster, bootstrap) as admin:
-        _delete(admin, acl_rules.filters(chosen), where(cluster, bootstrap))
-
-
-def _delete(admin: Admin, asked: Sequence[AclFilter], at: str) -> None:
-    from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
-
-    request = DeleteAclsRequest(
-        filters=[DeleteAclsFilter(**each.request_fields()) for each in asked]
-    )
-    hint = f"kcluster acl ls{at}"
-    found = []
-    for result in admin.do(settled(ANY, request)).filter_results:
-        refuse("the ACLs were not removed", result.error_code, result.error_message, hint)
-        for each in result.matching_acls:
-            refuse("an ACL was not removed", each.error_code, each.error_message, hint)
-            found.append(acl_in_response(each, each))
-    for acl in dict.fromkeys(found):
+    hint = f"kcluster acl ls{where(cluster, bootstrap)}"
+    with admin_of(cluster, bootstrap) as admin, refusing("the ACLs were not removed", hint):
+        removed = admin.delete_acls(acl_rules.filters(chosen))
+    for acl in removed:
         output.tick(f"removed: {_sentence(acl)}")
-    if not found:
+    if not removed:
         output.note(f"no ACL matches; see {hint}")
 
 
@@ -346,21 +308,16 @@ def why(
 
 
 def _authorizer(admin: Admin) -> Authorizer:
-    """It decides with the settings of a broker."""
-    from kcluster.core.metadata.image import BROKER_RESOURCE
-    from kcluster.wire.messages.describe_configs import (
-        DescribeConfigsRequest,
-        DescribeConfigsResource,
-    )
-
-    broker = admin.ids()[0]
-    keys = ["super.users", "allow.everyone.if.no.acl.found"]
-    asked = DescribeConfigsResource(
-        resource_type=BROKER_RESOURCE, resource_name=str(broker), configuration_keys=keys
-    )
-    [result] = admin.do(settled(broker, DescribeConfigsRequest(resources=[asked]))).results
-    values = {each.name: each.value or "" for each in result.configs}
-    return Authorizer(values.get(keys[0], ""), values.get(keys[1], "").lower() == "true")
+    """An authorizer with the settings of a broker, or with their defaults if this user may not read
+    them."""
+    values = {}
+    try:
+        values = {each.name: each.value for each in admin.configs(str(admin.ids()[0]), "broker")}
+    except ApiError as error:
+        if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            raise
+    allows_everyone = values.get("allow.everyone.if.no.acl.found") or ""
+    return Authorizer(values.get("super.users") or "", allows_everyone.lower() == "true")
 
 
 def _reason(verdict: Verdict, client: Client) -> str:

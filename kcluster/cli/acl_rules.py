@@ -37,7 +37,7 @@ NO_HOST: Final[list[str | None]] = [None]
 
 
 class Chosen(msgspec.Struct):
-    """What ACLs are about, and whom."""
+    """The resources, principals, hosts and operations that the options name."""
 
     topics: Sequence[str] = ()
     groups: Sequence[str] = ()

@@ -7,13 +7,16 @@ import typer
 from kcluster.cli import kafka, output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, milliseconds
 from kcluster.cli.parameters import argument, flag, option
+from kcluster.client_core import operations
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.model import by_topic
 
 app = typer.Typer()
 
-PREFERRED, UNCLEAN = 0, 1
-"""Values of `election_type` in an ElectLeaders request."""
+RESPONSE_MS = 2_000
+"""How long after --timeout the response of the controller may arrive."""
+
+RESULTS = {None: "elected", ErrorCode.ELECTION_NOT_NEEDED.name: "not needed"}
+"""The results that are no failure, by the error of the election."""
 
 
 @app.command(name="elect-leaders")
@@ -38,32 +41,15 @@ def elect_leaders(
     \b
     kcluster elect-leaders orders
     """
-    from kcluster.wire.messages import elect_leaders as m
-
-    with kafka.any_of(cluster) as (broker, _, _):
-        wanted = by_topic(kafka.find_partitions(broker, names)) if names else {}
-        topics = [
-            m.TopicPartitions(topic=name, partitions=indexes) for name, indexes in wanted.items()
-        ]
-        response = broker.request(
-            m.ElectLeadersRequest(
-                election_type=UNCLEAN if unclean else PREFERRED,
-                topic_partitions=topics if names else None,
-                timeout_ms=milliseconds(timeout),
-            )
-        )
-    kafka.refuse("no leader was elected", response.error_code, None, "kcluster status")
+    timeout_ms = milliseconds(timeout)
+    with kafka.local_admin(cluster, "no leader was elected", "kcluster status") as admin:
+        partitions = kafka.find_partitions(admin, names) if names else None
+        election = operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
+        elections = admin.do(election, timeout_ms + RESPONSE_MS)
     rows = [
-        {
-            "topic": topic.topic,
-            "partition": part.partition_id,
-            "result": _RESULTS.get(part.error_code, ErrorCode(part.error_code).name),
-            "why": part.error_message or None,
-        }
-        for topic in response.replica_election_results
-        for part in topic.partition_result
+        {**each.tp._asdict(), "result": RESULTS.get(each.error, each.error), "why": each.message}
+        for each in elections
     ]
-    failed = [row for row in rows if row["result"] not in _RESULTS.values()]
     if output_format is Format.JSON:
         output.json({"schema": 1, "type": "unclean" if unclean else "preferred", "results": rows})
     elif rows:
@@ -71,13 +57,6 @@ def elect_leaders(
         output.table(columns, [[*row.values()] for row in rows], numbers=["PARTITION"])
     else:
         output.note("no partition needs an election")
-    if failed:
-        first = failed[0]
-        raise UsageError(
-            f"{len(failed)} of {len(rows)} elections failed",
-            f"{first['topic']}-{first['partition']}: {first['why'] or first['result']}",
-            "kcluster status",
-        )
-
-
-_RESULTS = {ErrorCode.NONE: "elected", ErrorCode.ELECTION_NOT_NEEDED: "not needed"}
+    if failed := [each for each in elections if each.error not in RESULTS]:
+        why = f"{failed[0].tp}: {failed[0].message or failed[0].error}"
+        raise UsageError(f"{len(failed)} of {len(rows)} elections failed", why, "kcluster status")

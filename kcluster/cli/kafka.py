@@ -1,30 +1,37 @@
-"""How commands send Kafka requests: choosing a broker, finding topics by name, showing errors."""
+"""What commands share when they use Admin: connecting, finding topics by name, wording errors."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
 
 from kcluster.cli import login, output, waiting
 from kcluster.cli.options import DEFAULT_CLUSTER
 from kcluster.client.admin import GROUPS_MS, Admin, admin_for
+from kcluster.client.connect import Target
 from kcluster.client_core.admin import OPERATION_MS
-from kcluster.client_core.results import Topic
 from kcluster.command_hints import is_local, is_saved
-from kcluster.errors import EXIT_TIMED_OUT, EXIT_UNKNOWN, ApiError, ErrorCode, NotFound, UsageError
-from kcluster.model import TopicPartition, by_topic, consecutive, counted, deleted_unread
-from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.find import connect
-from kcluster.supervisor_client.requests import KafkaConnection, any_broker
+from kcluster.errors import (
+    ApiError,
+    ErrorCode,
+    NotFound,
+    TimedOut,
+    UsageError,
+)
+from kcluster.model import TopicPartition, by_topic, consecutive, counted, deleted_unread, printable
 
 
 @contextmanager
-def any_of(cluster: str) -> Iterator[tuple[KafkaConnection, ControlClient, BusClient]]:
-    """Connections to any running broker, to the supervisor, and to the server processes."""
-    with waiting.shown(), connect(cluster) as control, BusClient() as servers:
-        states = control.states()
-        yield any_broker(states, servers, cluster), control, servers
+def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
+    """An Admin for a command that works only with a cluster of this machine. An ApiError in the
+    `with` block becomes a UsageError that says `what` failed."""
+    with waiting.shown(), admin_for(Target(cluster=cluster)) as admin:
+        try:
+            yield admin
+        except ApiError as error:
+            if error.code is ErrorCode.REQUEST_TIMED_OUT:
+                raise TimedOut(what, error.with_code, f"kcluster status -c {cluster}") from None
+            raise refusal(what, error, hint) from None
 
 
 @contextmanager
@@ -61,8 +68,6 @@ def refusing(
     """Turn an ApiError in the `with` block into a UsageError that says `what` failed. With
     `admin`, the error for an unknown `topic` lists existing topics with similar names. `hint`
     may be a function that makes the hint from the error."""
-    from kcluster.cli import records
-
     try:
         yield
     except ApiError as error:
@@ -70,9 +75,9 @@ def refusing(
         if topic and error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             what = f"access to topic {topic} is denied"
         if admin is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            near = records.near(topic, [each.name for each in admin.topics(internal=True)])
-            why = f"similar names: {', '.join(near)}" if near else why
-        refuse(what, error.code, why, hint if isinstance(hint, str) else hint(error))
+            why = similar(topic, [each.name for each in admin.topics(internal=True)]) or why
+        advice = hint if isinstance(hint, str) else hint(error)
+        raise refusal(what, ApiError(error.code, why), advice) from None
 
 
 @contextmanager
@@ -81,8 +86,8 @@ def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
     that the topic does not exist."""
     try:
         yield
-    except UsageError as error:
-        if not (is_wanted and error.exit_code == EXIT_UNKNOWN):
+    except NotFound:
+        if not is_wanted:
             raise
         output.note(f"there is no topic {topic}")
 
@@ -97,12 +102,9 @@ def groups_of(
         try:
             yield admin
         except ApiError as error:
-            raise UsageError(
-                f"the request about {subject} failed",
-                error.with_code,
-                f"kcluster status{where(cluster, bootstrap) or f' -c {cluster}'}",
-                EXIT_TIMED_OUT if error.code is ErrorCode.REQUEST_TIMED_OUT else 1,
-            ) from None
+            kind = TimedOut if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
+            hint = f"kcluster status{where(cluster, bootstrap) or f' -c {cluster}'}"
+            raise kind(f"the request about {subject} failed", error.with_code, hint) from None
 
 
 def ranges(partitions: Sequence[TopicPartition]) -> str:
@@ -121,75 +123,41 @@ def note_deleted(counts: Mapping[TopicPartition, int]) -> None:
         output.note(f"{deleted_unread(sum(counts.values()))}: {ranges(list(counts))}")
 
 
-def metadata(broker: KafkaConnection, names: list[str] | None) -> Any:
-    """The Metadata response for these topics, or for all if `names` is None. Topics that do not
-    exist are not created."""
-    from kcluster.wire.messages import metadata as m
-
-    topics = None if names is None else [m.MetadataRequestTopic(name=name) for name in names]
-    return broker.request(m.MetadataRequest(topics=topics, allow_auto_topic_creation=False))
-
-
-def find_partitions(broker: KafkaConnection, texts: Sequence[str]) -> set[TopicPartition]:
-    """The partitions that these texts stand for, each of which is `NAME` or `NAME-P`. If there is
-    both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. UsageError when there is
-    neither."""
-    known = {
-        topic.name: [each.partition_index for each in topic.partitions]
-        for topic in metadata(broker, None).topics
-    }
-    found = (_find(known, text) for text in texts)
-    return {TopicPartition(name, index) for name, indexes in found for index in indexes}
-
-
-def find_topic(admin: Admin, text: str, hint: str = "") -> tuple[Topic, list[int]]:
-    """The topic and the partitions that one such text stands for, in any Kafka cluster. `hint`: the
-    result of `where`."""
-    topics = {topic.name: topic for topic in admin.topics(internal=True)}
-    known = {name: [each.index for each in topic.partitions] for name, topic in topics.items()}
-    name, partitions = _find(known, text, hint)
-    return topics[name], partitions
+def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[TopicPartition]:
+    """The partitions that these texts name, sorted. Each text is `TOPIC` or `TOPIC-P`. If there is
+    both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. Raises NotFound when
+    there is neither. `at` is the result of `where`."""
+    counts = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
+    partitions: set[TopicPartition] = set()
+    for text in texts:
+        name, _, index = text.rpartition("-")
+        if text in counts:
+            partitions.update(TopicPartition(text, each) for each in range(counts[text]))
+        elif name not in counts or not index.isdecimal():
+            error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar(text, counts))
+            raise refusal(f"there is no topic {text}", error, f"kcluster topic ls{at}")
+        elif int(index) < counts[name]:
+            partitions.add(TopicPartition(name, int(index)))
+        else:
+            why = f"{name} has {counted(counts[name], 'partition')}, numbered from 0"
+            hint = f"kcluster topic describe {name}{at}"
+            raise NotFound(f"there is no partition {text}", why, hint)
+    return sorted(partitions)
 
 
-def _find(known: dict[str, list[int]], text: str, hint: str = "") -> tuple[str, list[int]]:
-    if text in known:
-        return text, known[text]
-    name, _, index = text.rpartition("-")
-    if name in known and index.isdecimal():
-        if int(index) in known[name]:
-            return name, [int(index)]
-        count = len(known[name])
-        raise NotFound(
-            f"there is no partition {text}",
-            f"{name} has {counted(count, 'partition')}, numbered from 0",
-            f"kcluster topic describe {name}{hint}",
-        )
+def similar(name: str, known: Iterable[str]) -> str:
+    """A text that lists the known names that are similar to `name`; "" if there is none."""
     from kcluster.cli import records
 
-    near = records.near(text, known)
-    refuse(
-        f"there is no topic {text}",
-        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-        f"similar names: {', '.join(near)}" if near else None,
-        f"kcluster topic ls{hint}",
-    )
-    raise AssertionError("refused")
+    near = records.near(name, known)
+    return printable(f"similar names: {', '.join(near)}") if near else ""
 
 
-def refuse(what: str, code: int, message: str | None, hint: str = "kcluster topic ls") -> None:
-    """Raise a UsageError if `code` is not NONE. `what` says what failed."""
-    if code == ErrorCode.NONE:
-        return
-    error = ErrorCode(code)
-    is_unknown = error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    why = message if message and message != error.name else ""
-    if "`kcluster " in why:
-        hint = ""  # our brokers name a command where one helps
-    elif error.name.endswith("AUTHORIZATION_FAILED") and is_local():
-        hint = "kcluster acl ls"  # the owner of a local cluster may read them
-    raise UsageError(
-        what,
-        f"{error.name}: {why}" if why else error.name,
-        hint,
-        EXIT_UNKNOWN if is_unknown else 1,
-    )
+def refusal(what: str, error: ApiError, hint: str) -> UsageError:
+    """The error with which a command ends when the cluster has refused `what`."""
+    if error.code is ErrorCode.SECURITY_DISABLED:
+        hint = ""  # The message of the broker says how to get ACLs.
+    elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local():
+        hint = "kcluster acl ls"  # The owner of a local cluster may read the ACLs.
+    kind = NotFound if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else UsageError
+    return kind(what, error.with_code, hint)

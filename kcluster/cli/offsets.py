@@ -22,7 +22,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.trimming import REASONS, first_kept
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP, delete_records
 from kcluster.client_core.places import From, Place
-from kcluster.client_core.results import Offset, Topic
+from kcluster.client_core.results import Offset
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
 from kcluster.model import TopicPartition
 
@@ -54,43 +54,33 @@ def offsets(
     kcluster topic offsets orders --at @-5m
     """
     time = None if at is None else _position(at, "--at @-5m", Place.TIME)
-    at_cluster = kafka.where(cluster, bootstrap)
     with kafka.admin_of(cluster, bootstrap) as admin:
-        topic, partitions = kafka.find_topic(admin, name, at_cluster)
-        earliest = _offsets(admin, topic, partitions, EARLIEST)
-        latest = _offsets(admin, topic, partitions, LATEST)
-        youngest = _newest(admin, topic, partitions)
-        since = _offsets(admin, topic, partitions, time.value) if time is not None else {}
-    rows: list[dict[str, Any]] = []
-    for index in partitions:
-        row: dict[str, Any] = {
-            "partition": index,
-            "leader": latest[index].leader,
-            "earliest": earliest[index].offset,
-            "latest": latest[index].offset,
-            "max_timestamp_offset": _known(youngest[index].offset),
-            "max_timestamp": _known(youngest[index].timestamp),
+        partitions = kafka.find_partitions(admin, [name], kafka.where(cluster, bootstrap))
+        topic = partitions[0].topic
+        with _reading_offsets(topic):
+            earliest = admin.offsets(partitions, EARLIEST)
+            latest = admin.offsets(partitions, LATEST)
+            newest = _newest(admin, partitions)
+            since = admin.offsets(partitions, time.value) if time is not None else {}
+    rows: list[dict[str, Any]] = [
+        {
+            "partition": tp.partition,
+            "leader": latest[tp].leader,
+            "earliest": earliest[tp].offset,
+            "latest": latest[tp].offset,
+            "max_timestamp_offset": _known(newest[tp].offset),
+            "max_timestamp": _known(newest[tp].timestamp),
+            **({"at": _known(since[tp].offset)} if since else {}),
         }
-        if since:
-            row["at"] = _known(since[index].offset)
-        rows.append(row)
-    if output_format is Format.JSON:
-        output.json({"schema": 1, "topic": topic.name, "partitions": rows})
-        return
-    columns = [
-        "PARTITION",
-        "LEADER",
-        "EARLIEST",
-        "LATEST",
-        "NEWEST",
-        "TIME OF NEWEST",
-        *(["AT"] if at else []),
+        for tp in partitions
     ]
-    table = [[*row.values()] for row in rows]
-    for line in table:
-        line[5] = output.moment(line[5])
-    left = "TIME OF NEWEST"
-    output.table(columns, table, numbers=[column for column in columns if column != left])
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "topic": topic, "partitions": rows})
+        return
+    numbers = ["PARTITION", "LEADER", "EARLIEST", "LATEST", "NEWEST"]
+    columns = [*numbers, "TIME OF NEWEST", *(["AT"] if at else [])]
+    shown = [row | {"max_timestamp": output.moment(row["max_timestamp"])} for row in rows]
+    output.table(columns, [[*row.values()] for row in shown], numbers=[*numbers, *columns[6:]])
 
 
 def _known(value: int) -> int | None:
@@ -110,26 +100,16 @@ def _position(text: str, example: str, *places: Place) -> From:
     return found
 
 
-def _offsets(admin: Admin, topic: Topic, partitions: list[int], at: int) -> dict[int, Offset]:
-    """What the leaders answer for `at`, by partition. `at` is EARLIEST, LATEST or a time in ms.
-    UsageError when a leader does not answer."""
-    with _reading_offsets(topic.name):
-        found = admin.offsets([TopicPartition(topic.name, index) for index in partitions], at)
-    return {tp.partition: each for tp, each in found.items()}
-
-
-def _newest(admin: Admin, topic: Topic, partitions: list[int]) -> dict[int, Offset]:
-    """The records with the largest timestamps. If a leader cannot look them up, this says so, and
-    their offsets are -1."""
-    with _reading_offsets(topic.name):
-        try:
-            wanted = [TopicPartition(topic.name, index) for index in partitions]
-            return {tp.partition: at for tp, at in admin.offsets(wanted, MAX_TIMESTAMP).items()}
-        except ApiError as error:
-            if error.code is not ErrorCode.UNSUPPORTED_VERSION:
-                raise
-            output.note(f"the newest records are not known: {error}")
-            return dict.fromkeys(partitions, Offset(-1, -1, -1))
+def _newest(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, Offset]:
+    """The records with the largest timestamps. If a leader is too old to look them up, this prints
+    a note, and their offsets are -1."""
+    try:
+        return admin.offsets(partitions, MAX_TIMESTAMP)
+    except ApiError as error:
+        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+            raise
+        output.note(f"the newest records are not known: {error}")
+        return dict.fromkeys(partitions, Offset(-1, -1, -1))
 
 
 @contextmanager
@@ -168,17 +148,16 @@ def trim(
     """
     position = _position(before, "kcluster topic trim --help", Place.END, Place.OFFSET, Place.TIME)
     with kafka.admin_of(cluster, bootstrap) as admin:
-        topic, partitions = kafka.find_topic(admin, name, kafka.where(cluster, bootstrap))
+        partitions = kafka.find_partitions(admin, [name], kafka.where(cluster, bootstrap))
+        topic = partitions[0].topic
         if position.place is Place.OFFSET and len(partitions) > 1:
             raise InvalidInput(
                 f"--before {before} needs a single partition",
                 f"{name} has {len(partitions)} partitions, and each has its own offsets",
                 f"kcluster topic trim {name}-0 --before {before}",
             )
-        with _reading_offsets(topic.name):
-            wanted = first_kept(
-                admin, [TopicPartition(topic.name, index) for index in partitions], position
-            )
+        with _reading_offsets(topic):
+            wanted = first_kept(admin, partitions, position)
         timeout_ms = milliseconds(timeout)
         answers = admin.do(delete_records(wanted, timeout_ms), timeout_ms + 10_000)
     results = sorted(answers.items())
@@ -192,13 +171,12 @@ def trim(
         for tp, each in results
     ]
     if output_format is Format.JSON:
-        output.json({"schema": 1, "topic": topic.name, "partitions": rows})
+        output.json({"schema": 1, "topic": topic, "partitions": rows})
     else:
         columns = ["PARTITION", "BEFORE", "LOG START", "ERROR"]
         output.table(columns, [[*row.values()] for row in rows], numbers=columns[:3])
     for tp, each in results:
         if isinstance(each, ApiError):
-            kafka.refuse(
-                f"{tp} was not trimmed", each.code, REASONS.get(each.code),
-                f"kcluster topic offsets {topic.name}{kafka.where(cluster, bootstrap)}",
-            )  # fmt: skip
+            hint = f"kcluster topic offsets {topic}{kafka.where(cluster, bootstrap)}"
+            error = ApiError(each.code, REASONS.get(each.code))
+            raise kafka.refusal(f"{tp} was not trimmed", error, hint)

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
 from kcluster.cli import output
-from kcluster.cli.kafka import any_of, refuse
+from kcluster.cli.kafka import local_admin
 from kcluster.cli.numbers import number, size
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.parameters import flag, option, shared
+from kcluster.client_core.results import ClientQuota
 from kcluster.core.metadata.quotas import (
     CLIENT_ID,
     CONSUMER_BYTE_RATE,
@@ -37,7 +38,8 @@ before the one for the user alone. Without SASL, every user is ANONYMOUS.
     no_args_is_help=True,
 )
 
-KEYS = (PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE)
+KEYS = {PRODUCER_BYTE_RATE: "produce", CONSUMER_BYTE_RATE: "consume", REQUEST_PERCENTAGE: "request"}
+"""The quotas, and the option that sets each."""
 DEFAULT_NAME = "(default)"
 EXAMPLE = "kcluster quota set --client-id app --produce 1M"
 
@@ -65,26 +67,16 @@ def ls(
     \b
     kcluster quota ls
     """
-    from kcluster.wire.messages import describe_client_quotas as m
-
-    components = [
-        m.ComponentData(entity_type=kind, match_type=0, match=name)
-        for kind, name in ((CLIENT_ID, client_id), (USER, user))
-        if name is not None
-    ]
-    with any_of(cluster) as (broker, _, _):
-        response = broker.request(m.DescribeClientQuotasRequest(components=components))
-    refuse("the quotas could not be read", response.error_code, response.error_message, "")
-    rows = sorted((_row(entry) for entry in response.entries), key=_sort_key)
+    named = {CLIENT_ID: client_id, USER: user}
+    entity = {kind: name for kind, name in named.items() if name is not None}
+    with local_admin(cluster, "the quotas could not be read", "") as admin:
+        rows = sorted(admin.describe_client_quotas(entity), key=_sort_key)
     if output_format is Format.JSON:
         output.json({"schema": 1, "quotas": rows})
     elif rows:
         shown = [
-            [
-                _shown(row["entity"], USER),
-                _shown(row["entity"], CLIENT_ID),
-                *(_figure(key, row["quotas"].get(key)) for key in KEYS),
-            ]
+            [_shown(row.entity, kind) for kind in (USER, CLIENT_ID)]
+            + [_figure(key, row.quotas.get(key)) for key in KEYS]
             for row in rows
         ]
         columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
@@ -93,16 +85,9 @@ def ls(
         output.note(f"no quotas; set one with {EXAMPLE}")
 
 
-def _row(entry: Any) -> dict[str, Any]:
-    return {
-        "entity": {part.entity_type: part.entity_name for part in entry.entity},
-        "quotas": {value.key: value.value for value in entry.values},
-    }
-
-
-def _sort_key(row: dict[str, Any]) -> list[tuple[bool, bool, str]]:
+def _sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:
     """First quotas of users with a client id, then of users, then of client ids; defaults last."""
-    entity = row["entity"]
+    entity = row.entity
     return [
         (kind not in entity, entity.get(kind) is None, entity.get(kind) or "")
         for kind in (USER, CLIENT_ID)
@@ -158,7 +143,7 @@ def set_(
             "no quota is given", "--produce, --consume or --request is required", EXAMPLE
         )
     _alter(cluster, entity, given, [])
-    quotas = ", ".join(f"{_LABELS[key]} {_figure(key, value)}" for key, value in given.items())
+    quotas = ", ".join(f"{KEYS[key]} {_figure(key, value)}" for key, value in given.items())
     output.tick(f"{_named(entity)}: {quotas}")
 
 
@@ -185,15 +170,8 @@ def unset(
         key for key, is_named in zip(KEYS, (produce, consume, request), strict=True) if is_named
     ]
     _alter(cluster, entity, {}, named or list(KEYS))
-    removed = ", ".join(_LABELS[key] for key in named or KEYS)
+    removed = ", ".join(KEYS[key] for key in named or KEYS)
     output.tick(f"{_named(entity)}: removed {removed}")
-
-
-_LABELS = {
-    PRODUCER_BYTE_RATE: "produce",
-    CONSUMER_BYTE_RATE: "consume",
-    REQUEST_PERCENTAGE: "request",
-}
 
 
 def _named(entity: Entity) -> str:
@@ -220,16 +198,11 @@ def _entity(
             "--client-id, --user, --default or --default-user is required",
             example,
         )
-    return entity_of(
-        None if default_user else user or "",
-        None if default else client_id or "",
-    )
+    return entity_of(None if default_user else user or "", None if default else client_id or "")
 
 
 def _rate(option: str, text: str | None) -> float | None:
-    if text is None:
-        return None
-    return float(size(text, option, EXAMPLE))
+    return None if text is None else float(size(text, option, EXAMPLE))
 
 
 def _percentage(text: str | None) -> float | None:
@@ -249,19 +222,6 @@ def _percentage(text: str | None) -> float | None:
 
 
 def _alter(cluster: str, entity: Entity, values: dict[str, float], removed: Sequence[str]) -> None:
-    from kcluster.wire.messages import alter_client_quotas_request as m
-
-    ops = [m.OpData(key=key, value=value) for key, value in values.items()]
-    ops += [m.OpData(key=key, remove=True) for key in removed]
-    parts = [m.EntityData(entity_type=kind, entity_name=name) for kind, name in entity]
-    with any_of(cluster) as (broker, _, _):
-        response = broker.request(
-            m.AlterClientQuotasRequest(entries=[m.EntryData(entity=parts, ops=ops)])
-        )
-    result = response.entries[0]
-    refuse(
-        f"the quotas of {_named(entity)} were not changed",
-        result.error_code,
-        result.error_message,
-        f"kcluster quota ls -c {cluster}",
-    )
+    what = f"the quotas of {_named(entity)} were not changed"
+    with local_admin(cluster, what, f"kcluster quota ls -c {cluster}") as admin:
+        admin.alter_client_quotas(dict(entity), values, removed)

@@ -11,7 +11,7 @@ import typer
 from kcluster.cli import cleanup, offsets, output
 from kcluster.cli.broker_settings import note_topic_settings
 from kcluster.cli.configs import as_options, corrected, print_configs
-from kcluster.cli.kafka import admin_of, any_of, refuse, refusing, unless_missing, where
+from kcluster.cli.kafka import admin_of, refusal, refusing, unless_missing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -219,11 +219,14 @@ def _with_sizes(cluster: str, name: str) -> _Described:
     """Partitions of a topic of a kcluster cluster. Its brokers report the sizes of the logs too."""
     from kcluster.cli.status import partition_rows
     from kcluster.observe.composing import ask_snapshot
+    from kcluster.supervisor_client.control import BusClient
+    from kcluster.supervisor_client.find import connect
 
-    with any_of(cluster) as (_, control, servers):
+    with connect(cluster) as control, BusClient() as servers:
         found = [p for p in ask_snapshot(control, servers).partitions if p.topic == name]
     if not found:
-        refuse(f"there is no topic {name}", ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None)
+        error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        raise refusal(f"there is no topic {name}", error, "kcluster topic ls")
     return _Described(found, partition_rows(found))
 
 

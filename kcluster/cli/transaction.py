@@ -9,7 +9,7 @@ from typing import Any
 import typer
 
 from kcluster.cli import output, records
-from kcluster.cli.kafka import find_topic, groups_of, ranges, where
+from kcluster.cli.kafka import find_partitions, groups_of, ranges, similar, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -23,7 +23,7 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
 from kcluster.command_hints import naming, quoted, typed
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
-from kcluster.model import TopicPartition, printable
+from kcluster.model import TopicPartition
 
 app = typer.Typer(
     name="transaction", help="List, describe and abort transactions.", no_args_is_help=True
@@ -231,15 +231,14 @@ def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
     topics = {each.name for each in admin.topics(internal=True)}
     if topics.isdisjoint((name, name.rpartition("-")[0])):
         raise _unknown(admin, name, at)
-    topic, indexes = find_topic(admin, name, at)
-    return [TopicPartition(topic.name, index) for index in indexes]
+    return find_partitions(admin, [name], at)
 
 
 def _unknown(admin: Admin, id: str, at: str) -> UsageError:
     near = records.near(id, [each.transactional_id for each in admin.transactions()])
     return NotFound(
         f"there is no transactional id {id}",
-        printable(f"similar names: {', '.join(near)}") if near else "no coordinator knows it",
+        similar(id, near) or "no coordinator knows it",
         naming("transaction describe", near[0], at) if near else f"kcluster transaction ls{at}",
     )
 

@@ -1,15 +1,17 @@
-"""`kcluster user ...`: the users that can sign in to a cluster."""
+"""`kcluster user ...`: manage the users that can authenticate with a password."""
 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Collection
+from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import typer
 
 from kcluster.cli import output
-from kcluster.cli.kafka import any_of, refuse, where
+from kcluster.cli.kafka import local_admin, similar, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -19,7 +21,9 @@ from kcluster.cli.options import (
     OutputFormat,
 )
 from kcluster.cli.parameters import argument, shared
+from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
+from kcluster.client_core.results import ScramCredentialInfo
 from kcluster.command_hints import naming
 from kcluster.errors import (
     InvalidInput,
@@ -27,13 +31,8 @@ from kcluster.errors import (
     NotFound,
     UsageError,
 )
-from kcluster.model import printable
 from kcluster.supervisor_client import passwords
 from kcluster.supervisor_client.find import recorded_cluster, security_dir
-
-if TYPE_CHECKING:
-    from kcluster.core.metadata.credentials import ScramMechanism
-    from kcluster.supervisor_client.requests import KafkaConnection
 
 app = typer.Typer(
     name="user",
@@ -80,8 +79,8 @@ def add(
             "kcluster user add alice",
         )
     password = _given(password_file)
-    with any_of(cluster) as (broker, _, _):
-        if name in _users(broker):
+    with _changing(name, cluster) as admin:
+        if name in admin.describe_user_scram_credentials():
             if if_not_exists:
                 output.note(f"user {name} already exists, and keeps the present password")
                 return
@@ -90,7 +89,7 @@ def add(
                 "",
                 naming("user password", name, where(cluster, None)),
             )
-        _set_password(broker, cluster, name, password)
+        _set_password(admin, cluster, name, password)
 
 
 @app.command()
@@ -105,9 +104,9 @@ def password(
     kcluster user password alice
     """
     new = _given(password_file)
-    with any_of(cluster) as (broker, _, _):
-        _check_exists(name, _users(broker), cluster)
-        _set_password(broker, cluster, name, new)
+    with _changing(name, cluster) as admin:
+        _check_exists(name, admin.describe_user_scram_credentials(), cluster)
+        _set_password(admin, cluster, name, new)
 
 
 @app.command()
@@ -119,23 +118,19 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
     \b
     kcluster user rm alice
     """
-    from kcluster.wire.messages import alter_user_scram_credentials as m
-
     if name == passwords.ADMIN:
         raise UsageError(
             f"{name} cannot be removed",
             "a cluster with sign-in always has this user",
             naming("user password", name, where(cluster, None)),
         )
-    with any_of(cluster) as (broker, _, _):
-        users = _users(broker)
+    with _changing(name, cluster) as admin:
+        users = admin.describe_user_scram_credentials()
         if if_exists and name not in users:
             output.note(f"there is no user {name}")
             return
         _check_exists(name, users, cluster)
-        for mechanism in users[name]:
-            deletion = m.ScramCredentialDeletion(name=name, mechanism=mechanism)
-            _alter(broker, cluster, m.AlterUserScramCredentialsRequest(deletions=[deletion]))
+        admin.delete_user_scram_credentials(name)
     passwords.delete_password(_security_dir(cluster), name)
     output.tick(f"user {name} is removed")
 
@@ -149,34 +144,30 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     \b
     kcluster user ls
     """
-    with any_of(cluster) as (broker, _, _):
-        users = _users(broker)
+    users = _users(cluster)
     secrets = _security_dir(cluster)
     rows = []
-    for name, mechanisms in sorted(users.items()):
+    for name, credentials in sorted(users.items()):
         file = passwords.password_file(secrets, name)
         rows.append(
             {
                 "user": name,
-                "mechanisms": [mechanism.title for mechanism in mechanisms],
+                "mechanisms": [info.mechanism for info in credentials],
                 "password_file": str(file) if file.exists() else None,
             }
         )
     if output_format is Format.JSON:
         output.json({"schema": 1, "users": rows})
     elif rows:
-        output.table(
-            ["USER", "MECHANISMS", "PASSWORD FILE"],
-            [list(row.values()) for row in rows],
-        )
+        output.table(["USER", "MECHANISMS", "PASSWORD FILE"], [list(row.values()) for row in rows])
     else:
         output.note("no users; add one with kcluster user add NAME")
 
 
 def exists(name: str, cluster: str) -> bool:
-    """Whether the running cluster has this user. False when no broker answers."""
-    with contextlib.suppress(KclusterError), any_of(cluster) as (broker, _, _):
-        return name in _users(broker)
+    """Whether the running cluster has this user. False when no broker responds."""
+    with contextlib.suppress(KclusterError):
+        return name in _users(cluster)
     return False
 
 
@@ -189,38 +180,26 @@ def _given(file: Path | None) -> str:
     return passwords.make_password() if file is None else passwords.given_password(file)
 
 
-def _users(broker: KafkaConnection) -> dict[str, list[ScramMechanism]]:
-    """The mechanisms of each user."""
-    from kcluster.core.metadata.credentials import ScramMechanism
-    from kcluster.wire.messages import describe_user_scram_credentials as m
-
-    results = broker.request(m.DescribeUserScramCredentialsRequest(users=None)).results
-    return {
-        result.user: [ScramMechanism(info.mechanism) for info in result.credential_infos]
-        for result in results
-    }
+def _users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
+    with local_admin(cluster, "the users could not be read", "") as admin:
+        return admin.describe_user_scram_credentials()
 
 
-def _check_exists(name: str, users: dict[str, list[ScramMechanism]], cluster: str) -> None:
-    """Raises UsageError when there is no such user."""
-    if name in users:
-        return
-    from kcluster.cli import records
-
-    near = records.near(name, users)
-    raise NotFound(
-        f"there is no user {name}",
-        printable(f"similar names: {', '.join(near)}") if near else "",
-        f"kcluster user ls{where(cluster, None)}",
-    )
+def _changing(name: str, cluster: str) -> AbstractContextManager[Admin]:
+    hint = f"kcluster user ls{where(cluster, None)}"
+    return local_admin(cluster, f"the user {name} was not changed", hint)
 
 
-def _set_password(broker: KafkaConnection, cluster: str, name: str, password: str) -> None:
+def _check_exists(name: str, users: Collection[str], cluster: str) -> None:
+    """Raises NotFound when there is no such user."""
+    if name not in users:
+        hint = f"kcluster user ls{where(cluster, None)}"
+        raise NotFound(f"there is no user {name}", similar(name, users), hint)
+
+
+def _set_password(admin: Admin, cluster: str, name: str, password: str) -> None:
     """Give the user credentials for all mechanisms, and write the password to its file."""
-    from kcluster.supervisor_client.credentials import password_changes
-
-    for request in password_changes(name, password):
-        _alter(broker, cluster, request)
+    admin.upsert_user_scram_credentials(name, password)
     directory, known = recorded_cluster(cluster)
     passwords.write_password(security_dir(directory), name, password)
     file = passwords.password_file(security_dir(directory), name)
@@ -231,13 +210,3 @@ def _set_password(broker: KafkaConnection, cluster: str, name: str, password: st
         )
     if not set(WITH_PASSWORD) & set(known.security.mechanisms):
         output.note("nobody can sign in with a password yet; that needs kcluster up --auth scram")
-
-
-def _alter(broker: KafkaConnection, cluster: str, request: Any) -> None:
-    [result] = broker.request(request).results
-    refuse(
-        f"the user {result.user} was not changed",
-        result.error_code,
-        result.error_message,
-        f"kcluster user ls{where(cluster, None)}",
-    )

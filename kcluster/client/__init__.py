@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from kcluster.client_core.producer_settings import ProducerSettings
     from kcluster.client_core.results import (
         Broker,
+        ClientQuota,
         ClusterDescription,
         Config,
         CreatedTopic,
@@ -77,9 +78,16 @@ if TYPE_CHECKING:
         Partition,
         PartitionReassignment,
         ReplicaInfo,
+        ScramCredentialInfo,
         Topic,
         TransactionDescription,
         TransactionListing,
+    )
+    from kcluster.client_core.security_operations import (
+        AclOperation,
+        AclPermissionType,
+        PatternType,
+        ResourceType,
     )
     from kcluster.client_core.share_consumer import ShareSettings
     from kcluster.client_core.share_records import Acknowledged, Acquired, Outcome
@@ -94,23 +102,26 @@ if TYPE_CHECKING:
         UsageError,
     )
     from kcluster.model import TopicPartition
+    from kcluster.wire.acl import Acl, AclFilter
     from kcluster.wire.compression import Compression
     from kcluster.wire.message import Message
     from kcluster.wire.messages.share_acknowledge import AcknowledgeType
     from kcluster.wire.records import Header, Record
 
 __all__ = [
-    "AcknowledgeType", "Acknowledged", "Acquired", "Admin", "ApiError", "ArgumentError", "Arrived",
-    "Ask", "Assigned", "AsyncAdmin", "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer",
-    "AsyncTransaction", "AuthenticationFailed", "Broker", "ClientSecurity", "ClusterDescription",
+    "AcknowledgeType", "Acknowledged", "Acl", "AclFilter", "AclOperation", "AclPermissionType",
+    "Acquired", "Admin", "ApiError", "ArgumentError", "Arrived", "Ask", "Assigned", "AsyncAdmin",
+    "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer", "AsyncTransaction",
+    "AuthenticationFailed", "Broker", "ClientQuota", "ClientSecurity", "ClusterDescription",
     "Compression", "Config", "Consumed", "Consumer", "ConsumerSettings", "CreatedTopic",
     "Delivered", "Delivery", "Election", "ErrorCode", "Failed", "From", "Group", "GroupListing",
     "GroupMember", "GroupOffset", "Header", "LogDir", "Lost", "MembershipSettings", "Message",
     "NewTopic", "Offset", "OpenTransaction", "Operation", "Outcome", "Partition",
-    "PartitionReassignment", "Patience", "Pause", "Place", "Producer", "ProducerFailed",
-    "ProducerFenced", "ProducerSettings", "Progress", "Record", "ReplicaInfo", "Revoked",
-    "ShareConsumer", "ShareSettings", "Topic", "TopicPartition", "Transaction",
-    "TransactionAborted", "TransactionDescription", "TransactionListing", "Transport", "UsageError",
+    "PartitionReassignment", "Patience", "PatternType", "Pause", "Place", "Producer",
+    "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record", "ReplicaInfo",
+    "ResourceType", "Revoked", "ScramCredentialInfo", "ShareConsumer", "ShareSettings", "Topic",
+    "TopicPartition", "Transaction", "TransactionAborted", "TransactionDescription",
+    "TransactionListing", "Transport", "UsageError",
 ]  # fmt: skip
 
 _NAMES: Final = {
@@ -132,9 +143,10 @@ _NAMES: Final = {
     "client_core.places": "Consumed From Place Progress",
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
-        "Broker ClusterDescription Config CreatedTopic Election Group GroupListing GroupMember"
-        " GroupOffset LogDir NewTopic Offset OpenTransaction Partition PartitionReassignment"
-        " ReplicaInfo Topic TransactionDescription TransactionListing"
+        "Broker ClientQuota ClusterDescription Config CreatedTopic Election Group GroupListing"
+        " GroupMember GroupOffset LogDir NewTopic Offset OpenTransaction Partition"
+        " PartitionReassignment ReplicaInfo ScramCredentialInfo Topic TransactionDescription"
+        " TransactionListing"
     ),
     "client_core.share_consumer": "ShareSettings",
     "client_core.share_records": "Acknowledged Acquired Outcome",
@@ -143,6 +155,8 @@ _NAMES: Final = {
         " TransactionAborted UsageError"
     ),
     "model": "TopicPartition",
+    "wire.acl": "Acl AclFilter",
+    "client_core.security_operations": "AclOperation AclPermissionType PatternType ResourceType",
     "wire.compression": "Compression",
     "wire.message": "Message",
     "wire.messages.share_acknowledge": "AcknowledgeType",

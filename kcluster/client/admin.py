@@ -1,12 +1,11 @@
-"""Admin: reads and changes topics, configs, offsets, groups and transactions of any Kafka cluster.
+"""Admin: reads and changes topics, groups, ACLs and the other metadata of any Kafka cluster.
 
     with Admin("localhost:19092") as admin:
         admin.create_topic("orders", partitions=6)
 
-Each method takes the arguments of the function with its name in `client_core/operations.py`,
-`client_core/group_operations.py` or `client_core/transaction_operations.py`. The results are
-classes of `client_core/results.py`. A request that the cluster refuses raises ApiError with Kafka's
-error code.
+Each method takes the arguments of the function with its name in `client_core/operations.py` or in
+one of the files `client_core/*_operations.py`. The results are classes of `client_core/results.py`.
+A request that the cluster refuses raises ApiError with Kafka's error code.
 """
 
 from __future__ import annotations
@@ -34,8 +33,8 @@ T = TypeVar("T")
 
 
 class Admin(AdminMethods):
-    """Reads and changes topics, configs, offsets, groups and transactions. Any number of
-    threads can share it."""
+    """Reads and changes topics, configs, offsets, groups, transactions, ACLs, users, quotas and the
+    placement of replicas. Any number of threads can share it."""
 
     _needs_background = False
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TypeVar
 
 from kcluster.client.arguments import checked
@@ -34,7 +35,7 @@ class AdminCalls(Runner):
     ) -> None:
         """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
         with the name `cluster`; there, `user` can be one of its users. `security` has the settings
-        for TLS and the sign-in at any other cluster, or is the name of a properties file.
+        for TLS and authentication at any other cluster, or is the name of a properties file.
 
         A call without a result after `timeout_ms` raises ApiError. `Patience.quota_ms` allows
         more time for a cluster that throttles changes of topics."""
@@ -46,6 +47,15 @@ class AdminCalls(Runner):
     def close(self) -> None:
         """Close the connections."""
         self._close()
+
+    def _waiting_upsert_user_scram_credentials(self, user: str, password: str) -> Waiting[None]:
+        """Create a user or change its password, for SCRAM-SHA-256 and SCRAM-SHA-512.
+
+        Raises ApiError when the name or the password is refused. The mechanisms are changed one
+        after the other, so after a timeout only the first may have the new password."""
+        from kcluster.client_core import security_operations as ops  # noqa: PLC0415 - rare
+
+        return self._do(ops.upsert_user_scram_credentials(user, password, os.urandom))
 
     def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> Waiting[T]:
         timeout_ms = self.timeout_ms if timeout_ms is None else timeout_ms

@@ -26,7 +26,7 @@ time, sends their requests and gives them the responses.
                     `share_session` its requests to one leader, and `share_records` finds the
                     acquired records in a response
     admin           runs the operations of `operations`, `group_operations`,
-                    `transaction_operations` and `replica_operations`;
+                    `transaction_operations`, `replica_operations` and `security_operations`;
                     see also `results`. `share_operations` has the
                     requests that only share groups need, and `group_types` those that describe
                     each type of group

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
@@ -48,6 +48,8 @@ SOURCES: Final = {1: "topic", 2: "broker", 3: "brokers", 4: "start", 5: "default
 
 SET, DELETE = 0, 1
 """Operations of IncrementalAlterConfigs."""
+
+K = TypeVar("K")
 
 
 # --- requests -----------------------------------------------------------------------------
@@ -105,6 +107,15 @@ def refuse(code: int, message: str | None = None, about: str = "") -> None:
         error = ErrorCode(code)
         text = message or error.name
         raise ApiError(error, f"{about}: {text}" if about else text)
+
+
+def errors_of(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
+    """The errors in these parts of a response, by the key that is given with each part."""
+    return {
+        key: ApiError(ErrorCode(result.error_code), result.error_message)
+        for key, result in results
+        if result.error_code
+    }
 
 
 class Reason:
@@ -286,11 +297,7 @@ def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
             timeout_ms=ORDER_MS,
         ),
     )
-    return {
-        topic.name or "": ApiError(ErrorCode(topic.error_code), topic.error_message)
-        for topic in response.responses
-        if topic.error_code
-    }
+    return errors_of((topic.name or "", topic) for topic in response.responses)
 
 
 def add_partitions(name: str, count: int) -> Operation[None]:
@@ -304,23 +311,25 @@ def add_partitions(name: str, count: int) -> Operation[None]:
 
 
 def elect_leaders(
-    partitions: Iterable[TopicPartition] | None = None, *, unclean: bool = False
+    partitions: Iterable[TopicPartition] | None = None,
+    *,
+    unclean: bool = False,
+    timeout_ms: int = ORDER_MS,
 ) -> Operation[list[r.Election]]:
     """Elect the preferred replicas as leaders of these partitions, or of all.
 
     With `unclean`, elect any running replica in partitions without a leader. Records that this
-    replica does not have are lost."""
+    replica does not have are lost. `timeout_ms` is how long the controller may take."""
     wanted = None
     if partitions is not None:
         wanted = [
             el.TopicPartitions(topic=topic, partitions=indexes)
             for topic, indexes in by_topic(partitions).items()
         ]
-    response = yield from ordered(
-        el.ElectLeadersRequest(
-            election_type=int(unclean), topic_partitions=wanted, timeout_ms=ORDER_MS
-        ),
+    request = el.ElectLeadersRequest(
+        election_type=int(unclean), topic_partitions=wanted, timeout_ms=timeout_ms
     )
+    response = yield from ordered(request, timeout_ms)
     refuse(response.error_code)
     return [
         r.Election(

@@ -33,6 +33,7 @@ IDEMPOTENT: Final = frozenset(
         "DescribeConfigs", "IncrementalAlterConfigs", "DescribeAcls", "CreateAcls",
         "DescribeClientQuotas", "AlterClientQuotas", "DescribeUserScramCredentials",
         "ListPartitionReassignments", "AlterPartitionReassignments", "UnregisterBroker",
+        "AlterUserScramCredentials",
     }
 )  # fmt: skip
 """The requests that leave the cluster in the same state when they are carried out twice."""

@@ -13,6 +13,7 @@ from kcluster.client_core.operations import (
     ORDER_MS,
     answered,
     cluster,
+    errors_of,
     partition_results,
     refuse,
     settled,
@@ -68,11 +69,7 @@ def try_alter_partition_reassignments(
     request = ar.AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=ORDER_MS)
     response = yield from settled(ANY, request)
     refuse(response.error_code, response.error_message)
-    return {
-        tp: ApiError(ErrorCode(part.error_code), part.error_message)
-        for tp, part in partition_results(response.responses)
-        if part.error_code
-    }
+    return errors_of(partition_results(response.responses))
 
 
 def unregister_broker(broker: int) -> Operation[None]:

@@ -137,6 +137,23 @@ class LogDir(msgspec.Struct, frozen=True):
     replicas: dict[TopicPartition, ReplicaInfo]
 
 
+class ScramCredentialInfo(msgspec.Struct, frozen=True):
+    """The password of a user for one mechanism."""
+
+    mechanism: str
+    """SCRAM-SHA-256 or SCRAM-SHA-512."""
+    iterations: int
+
+
+class ClientQuota(msgspec.Struct, frozen=True):
+    """The quotas of a user, a client id, or a user with a client id."""
+
+    entity: dict[str, str | None]
+    """The names by their type, `user` or `client-id`. None stands for the default of the type."""
+    quotas: dict[str, float]
+    """The limits for each broker by their names, such as `producer_byte_rate`."""
+
+
 class GroupListing(msgspec.Struct, frozen=True):
     group: str
     state: str

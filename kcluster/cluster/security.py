@@ -6,14 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.client.admin import Admin
-from kcluster.client_core.admin import ANY
 from kcluster.client_core.credentials import WITH_PASSWORD
-from kcluster.client_core.operations import refuse, settled
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.signin.scram import credential_of, salted_password
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.processes import certificates
-from kcluster.supervisor_client.credentials import password_changes
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.passwords import (
     ADMIN,
@@ -26,16 +23,12 @@ from kcluster.wire.acl import (
     EVERYTHING,
     OPERATIONS,
     USER_PREFIX,
+    Acl,
     Operation,
     Pattern,
     Permission,
     Resource,
 )
-from kcluster.wire.messages.alter_user_scram_credentials import (
-    AlterUserScramCredentialsRequest,
-    ScramCredentialDeletion,
-)
-from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.security import Security
 
 RESOURCES: Final = {
@@ -46,7 +39,7 @@ RESOURCES: Final = {
 
 
 def check_signs_in(name: str, security: Security) -> None:
-    """Raises UsageError when clients of this cluster cannot sign in with a password."""
+    """Raises UsageError when clients of this cluster cannot authenticate with a password."""
     if not set(WITH_PASSWORD) & set(security.mechanisms):
         what = f"cluster {name} has no sign-in with passwords"
         raise InvalidInput(what, "", 'Cluster(auth="scram")')
@@ -57,33 +50,24 @@ def set_password(admin: Admin, security_dir: Path, user: str, password: str | No
     password = password or make_password()
     if "\n" in password or "\r" in password:
         raise ArgumentError("a password has only one line")
-    for request in password_changes(user, password):
-        for result in admin.do(settled(ANY, request)).results:
-            refuse(result.error_code, result.error_message)
+    admin.upsert_user_scram_credentials(user, password)
     write_password(security_dir, user, password)
 
 
 def create_acl(
     admin: Admin, user: str, operation: str, permission: Permission, names: dict[str, str | None]
 ) -> None:
-    """`names` has the arguments that name the resource, of which one is not None. A name that ends
-    with `*` stands for all with this beginning."""
+    """Create an ACL for the resource in `names`, of which exactly one is not None. A name that ends
+    with `*` is a prefix."""
     given = [(kind, name) for kind, name in names.items() if name is not None]
     if len(given) != 1:
         raise ArgumentError(f"one of {', '.join(names)} is needed")
     [(kind, name)] = given
     is_prefix = name != EVERYTHING and name.endswith("*")
-    creation = AclCreation(
-        resource_type=RESOURCES[kind],
-        resource_name=name.removesuffix("*") if is_prefix else name,
-        resource_pattern_type=Pattern.PREFIXED if is_prefix else Pattern.LITERAL,
-        principal=USER_PREFIX + user.removeprefix(USER_PREFIX),
-        host=EVERYTHING,
-        operation=_operation(operation, RESOURCES[kind]),
-        permission_type=permission,
-    )
-    [result] = admin.do(settled(ANY, CreateAclsRequest(creations=[creation]))).results
-    refuse(result.error_code, result.error_message)
+    pattern, name = (Pattern.PREFIXED, name[:-1]) if is_prefix else (Pattern.LITERAL, name)
+    resource, principal = RESOURCES[kind], USER_PREFIX + user.removeprefix(USER_PREFIX)
+    wanted = _operation(operation, resource)
+    admin.create_acls([Acl(resource, pattern, name, principal, EVERYTHING, wanted, permission)])
 
 
 def _operation(text: str, resource: Resource) -> Operation:
@@ -96,7 +80,7 @@ def _operation(text: str, resource: Resource) -> Operation:
 
 
 def is_password(image: ClusterImage, user: str, password: str) -> bool:
-    """Whether the user can sign in with this password."""
+    """Whether the user can authenticate with this password."""
     credentials = image.credentials.get(user, {})
     for mechanism, credential in credentials.items():
         salt, iterations = credential.salt, credential.iterations
@@ -125,18 +109,8 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
 
 def reset_users(image: ClusterImage, admin: Admin, security_dir: Path) -> None:
     """Remove all users but `admin`, who gets the password in its file again."""
-    deletions = [
-        AlterUserScramCredentialsRequest(
-            deletions=[ScramCredentialDeletion(name=user, mechanism=mechanism)]
-        )
-        for user, credentials in image.credentials.items()
-        if user != ADMIN
-        for mechanism in credentials
-    ]
-    for request in deletions:
-        for result in admin.do(settled(ANY, request)).results:
-            refuse(result.error_code, result.error_message)
     for user in image.credentials.keys() - {ADMIN}:
+        admin.delete_user_scram_credentials(user)
         delete_password(security_dir, user)
     password = read_password(security_dir, ADMIN)
     if password is not None and not is_password(image, ADMIN, password):

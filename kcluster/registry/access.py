@@ -1,6 +1,6 @@
-"""Decides who may use the registry of a cluster with TLS, sign-in or ACLs.
+"""Decides who may use the registry of a cluster with TLS, authentication or ACLs.
 
-    Basic user:password, Bearer token    a broker checks them: the registry signs in with them
+    Basic user:password, Bearer token    a broker checks them: the registry authenticates with them
     a client certificate                 names the user, where the brokers ask for one
     the owner's token                    may do everything, as kcluster's commands may
 
@@ -26,7 +26,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
-from kcluster.client_core.operations import refuse
+from kcluster.client_core.security_operations import describe_acls_at
 from kcluster.client_core.sign_in import SignIn
 from kcluster.config.principal_rules import parse_rules, user_of
 from kcluster.config.settings import Settings
@@ -40,15 +40,14 @@ from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, security_dir
 from kcluster.supervisor_client.listeners import local_host
 from kcluster.supervisor_client.passwords import registry_token_file
-from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource, acl_in_response
+from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource
 from kcluster.wire.certificate_names import subject_of
 from kcluster.wire.control import ProcessInfo
-from kcluster.wire.messages.describe_acls import DescribeAclsRequest
 from kcluster.wire.security import ANONYMOUS
 from kcluster.world.handshakes import Certificates
 
 BROKER_S: Final = 3
-"""How long the registry waits for each answer of a broker."""
+"""How long the registry waits for each response of a broker."""
 
 T = TypeVar("T")
 
@@ -65,7 +64,7 @@ class Gate:
         self._settings = Settings(cluster.options)
         security, files = cluster.security, security_dir(directory)
         self._owner = registry_token_file(files).read_bytes()
-        # As in a broker, clients that sign in show no certificate.
+        # As in a broker, clients that use SASL show no certificate.
         asks = security.has_tls and not security.mechanisms
         self._client_auth = self._settings.text("ssl.client.auth") if asks else "none"
         self.tls: Callable[[], ssl.SSLContext] | None = None
@@ -88,28 +87,30 @@ class Gate:
             return
         security = self._cluster.security
         user = (
-            self._signed_in(scheme, value) if security.mechanisms else self._certified(connection)
+            self._authenticated(scheme, value)
+            if security.mechanisms
+            else self._certified(connection)
         )
         if security.has_acls:
             operation = Operation.WRITE if is_write else Operation.READ
-            self._check_right(Client(user, connection.getpeername()[0]), operation)
+            self._authorize(Client(user, connection.getpeername()[0]), operation)
 
     # --- who calls ------------------------------------------------------------------------
 
     def _certified(self, connection: socket.socket) -> str:
-        """The user in a cluster without sign-in."""
+        """The user in a cluster without SASL."""
         shown = connection.getpeercert(True) if isinstance(connection, ssl.SSLSocket) else None
         if shown is None:
             if self._client_auth == "required":
-                raise _unknown("This registry wants a client certificate.")
+                raise _unauthenticated("This registry wants a client certificate.")
             return ANONYMOUS
         try:
             rules = parse_rules(self._settings.text("ssl.principal.mapping.rules"))
             return user_of(rules, subject_of(shown))
         except ValueError as error:
-            raise _unknown(f"The client certificate names no user: {error}") from None
+            raise _unauthenticated(f"The client certificate names no user: {error}") from None
 
-    def _signed_in(self, scheme: str, value: str) -> str:
+    def _authenticated(self, scheme: str, value: str) -> str:
         """The user whose password or token a broker has accepted."""
         offered = self._cluster.security.mechanisms
         with_password = [name for name in offered if name in WITH_PASSWORD]
@@ -121,22 +122,22 @@ class Gate:
             for name in with_password:
                 if self._refusal(Credentials(name, user, password)) is None:
                     return user
-            raise _unknown("The user or the password is wrong.")
+            raise _unauthenticated("The user or the password is wrong.")
         if scheme == "bearer" and OAUTHBEARER in offered:
             if not _TOKEN.fullmatch(value):
-                raise _unknown("The token is empty, or has characters that no token has.")
+                raise _unauthenticated("The token is empty, or has characters that no token has.")
             if (why := self._refusal(Credentials(OAUTHBEARER, token=value))) is not None:
-                raise _unknown(f"The token is refused: {why}")
+                raise _unauthenticated(f"The token is refused: {why}")
             return user_in(value, self._settings.text("sasl.oauthbearer.sub.claim.name"))
         ways = ["a user and a password (Basic)"] if with_password else []
         ways += ["a token (Bearer)"] if OAUTHBEARER in offered else []
-        raise _unknown(f"This registry wants {' or '.join(ways)}.")
+        raise _unauthenticated(f"This registry wants {' or '.join(ways)}.")
 
     def _refusal(self, credentials: Credentials) -> str | None:
         """Why a broker refuses these credentials. None if it accepts them."""
         host = local_host(self._cluster.hosts[0])
 
-        def sign_in_at(broker: ProcessInfo) -> str | None:
+        def authenticate_at(broker: ProcessInfo) -> str | None:
             sign_in = SignIn(credentials, secrets.token_urlsafe(24), "kcluster-registry")
             opened = socket.create_connection((host, broker.port), BROKER_S)
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -146,10 +147,10 @@ class Gate:
                 return str(error)
             return None
 
-        return self._first_answer(sign_in_at)
+        return self._first_response(authenticate_at)
 
-    def _first_answer(self, ask: Callable[[ProcessInfo], T]) -> T:
-        """Ask one running broker after the other. Raises RegistryError when none answers."""
+    def _first_response(self, ask: Callable[[ProcessInfo], T]) -> T:
+        """Ask one running broker after the other. Raises RegistryError when none responds."""
         why = "no broker runs"
         try:
             processes = self._control.describe().processes
@@ -165,14 +166,14 @@ class Gate:
 
     # --- what the caller may do -----------------------------------------------------------
 
-    def _check_right(self, client: Client, operation: Operation) -> None:
+    def _authorize(self, client: Client, operation: Operation) -> None:
         authorizer = Authorizer(
             self._settings.text("super.users"),
             self._settings.bool("allow.everyone.if.no.acl.found"),
         )
         if authorizer.is_super_user(client.user):
             return
-        acls = self._first_answer(self._acls_of)
+        acls = self._first_response(self._acls_of)
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             raise RegistryError(
                 Code.NOT_PERMITTED,
@@ -181,17 +182,14 @@ class Gate:
 
     def _acls_of(self, broker: ProcessInfo) -> Acls:
         """The ACLs that apply to the topic, whether it exists or not."""
-        asked = AclFilter(Resource.TOPIC, Pattern.MATCH, TOPIC)
-        request = DescribeAclsRequest(**asked.request_fields())
+        matching = AclFilter(Resource.TOPIC, Pattern.MATCH, TOPIC)
         with self._admin_lock:
             if self._admin is None:
                 self._admin = Admin(cluster=self._cluster.name, timeout_ms=BROKER_S * 1000)
-            response = self._admin.ask(request, broker.state.id)
-        refuse(response.error_code, response.error_message)
+            described = self._admin.do(describe_acls_at(broker.state.id, matching))
         acls = Acls()
-        for resource in response.resources:
-            for each in resource.acls:
-                acls.add(acl_in_response(resource, each))
+        for acl in described:
+            acls.add(acl)
         return acls
 
 
@@ -202,9 +200,9 @@ def _user_and_password(value: str) -> tuple[str, str]:
     except ValueError:
         user = password = ""
     if not user or not password or "\0" in user + password:
-        raise _unknown("Basic needs USER:PASSWORD in UTF-8 and base64.")
+        raise _unauthenticated("Basic needs USER:PASSWORD in UTF-8 and base64.")
     return user, password
 
 
-def _unknown(why: str) -> RegistryError:
+def _unauthenticated(why: str) -> RegistryError:
     return RegistryError(Code.NOT_SIGNED_IN, why)

@@ -10,6 +10,5 @@ listeners        the addresses on which brokers accept Kafka clients
 mechanisms       how Kafka clients sign in
 wording          names the options of a start in errors, for `up`, `run` and `Cluster`
 client_settings  what clients of other libraries need to connect as a user
-credentials      the requests that change a user's password
 passwords        the files with the passwords of a cluster's users
 """

@@ -1,4 +1,4 @@
-"""The actions of the screen on the cluster, each with the equivalent command line."""
+"""The actions of the TUI on the cluster, each with the equivalent command line."""
 
 from __future__ import annotations
 
@@ -9,12 +9,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from kcluster.command_hints import typed
-from kcluster.errors import ErrorCode, UsageError
 from kcluster.model import COORDINATOR
 from kcluster.observe.event_traces import FaultSet, read_as
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, words_of
 from kcluster.tui.dialog import Choice, Menu
@@ -30,14 +28,11 @@ TIMEOUT_MS = 30_000
 DEFAULT_CLUSTER = "dev"
 
 LOAD = ("load", "--duration", "0", "--rate", "500", "--size", "1000", "--settle", "20s")
-"""The rate is visible on the screen, but leaves most of a laptop's CPU free. The short `--settle`
+"""The rate is visible in the TUI, but leaves most of a laptop's CPU free. The short `--settle`
 is for users who end the load while a killed broker stays down."""
 
 FAULTS_SHOWN = 8
 """How many active faults the menu lists, the newest last."""
-
-PREFERRED = 0
-"""The election type in the ElectLeaders request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,20 +127,8 @@ def end_outage(view: View, outage: Outage) -> Action:
 
 def elect_leaders(view: View) -> Action:
     def elect() -> None:
-        from kcluster.supervisor_client.requests import any_broker  # noqa: PLC0415 - slow
-        from kcluster.wire.messages import elect_leaders as el  # noqa: PLC0415
-
-        with connect(view.name) as control, BusClient() as servers:
-            broker = any_broker(control.states(), servers, view.name)
-            answer = broker.request(
-                el.ElectLeadersRequest(
-                    election_type=PREFERRED, topic_partitions=None, timeout_ms=TIMEOUT_MS
-                )
-            )
-        if answer.error_code:
-            raise UsageError(
-                "no leaders were elected", ErrorCode(answer.error_code).name, _line(view, "status")
-            )
+        with view.admin(TIMEOUT_MS) as admin:
+            admin.elect_leaders()
 
     return Action(
         _line(view, "elect-leaders"), -1, "electing preferred leaders",

@@ -96,10 +96,20 @@ def test_what_is_missing_or_wrong_is_named(fields: dict[str, Any], says: str) ->
         acl_rules.rules(Chosen(**fields))
 
 
-@pytest.mark.parametrize(("user", "command"), [(ALICE, "acl rm"), ("User:", "acl ls")])
-def test_a_cluster_with_the_most_acls_suggests_to_remove_some(user: str, command: str) -> None:
-    full: Any = SimpleNamespace(image=SimpleNamespace(acls=set(range(LIMITS.acls))))
-    admin: Any = SimpleNamespace(do=lambda steps: create_acls.decide(full, next(steps).request, 3))
+@pytest.mark.parametrize(
+    ("user", "count", "command"), [(ALICE, LIMITS.acls, "acl rm"), ("User:", 0, "acl ls")]
+)
+def test_a_cluster_with_the_most_acls_suggests_to_remove_some(
+    user: str, count: int, command: str
+) -> None:
+    context: Any = SimpleNamespace(image=SimpleNamespace(acls=set(range(count))))
+
+    def do(operation: Any) -> Any:
+        with pytest.raises(StopIteration) as end:
+            operation.send(create_acls.decide(context, next(operation).request, 3))
+        return end.value.value
+
+    admin: Any = SimpleNamespace(do=do, describe_acls=lambda: context.image.acls)
     rule = Acl(Resource.TOPIC, Pattern.LITERAL, "a", user, "*", Operation.READ, Permission.ALLOW)
     with pytest.raises(UsageError) as refused:
         acl._create(admin, [rule], "")

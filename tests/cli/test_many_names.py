@@ -59,7 +59,6 @@ def test_unknown_topics_do_not_keep_others_from_being_deleted(
 
 
 def test_the_partitions_of_many_names_are_found_with_one_request(cluster: Deleting) -> None:
-    described = run(cluster, operations.described(NAMES))
-    broker = Mock(request=Mock(return_value=described))
-    assert kafka.find_partitions(broker, [*NAMES, "topic-1-0"]) == set(cluster.logs)
-    assert broker.request.call_count == 1
+    admin = Mock(topics=Mock(return_value=run(cluster, operations.topics(NAMES))))
+    assert kafka.find_partitions(admin, [*NAMES, "topic-1-0"]) == sorted(cluster.logs)
+    assert admin.topics.call_count == 1

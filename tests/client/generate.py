@@ -43,6 +43,10 @@ OPERATIONS = {
         "list_partition_reassignments alter_partition_reassignments unregister_broker"
         " describe_log_dirs"
     ),
+    "security_operations": (
+        "describe_acls create_acls delete_acls describe_user_scram_credentials"
+        " delete_user_scram_credentials describe_client_quotas alter_client_quotas"
+    ),
 }
 """The functions of `client_core` that are methods of Admin, by their modules. A method imports its
 module when it is called, so that a command loads only the messages that it sends."""

@@ -8,14 +8,18 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.client.admin import FOR_COMMANDS, QUOTA_MS
-from kcluster.client_core import group_operations, share_operations
+from kcluster.client_core import group_operations, replica_operations, share_operations
 from kcluster.client_core import operations as ops
+from kcluster.client_core import security_operations as security
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.explanation import Explanation
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.model import TopicPartition
+from kcluster.wire.messages import alter_client_quotas as aq
+from kcluster.wire.messages import alter_partition_reassignments as ar
 from kcluster.wire.messages import alter_share_group_offsets as ao
+from kcluster.wire.messages import alter_user_scram_credentials as au
 from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt
@@ -82,6 +86,16 @@ class Limited(ClusterOfLists):
     def _IncrementalAlterConfigsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         result = ac.AlterConfigsResourceResponse(error_code=self._error("AlterConfigs"))
         return ac.IncrementalAlterConfigsResponse(responses=[result])
+
+    def _AlterClientQuotasRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        return aq.AlterClientQuotasResponse(entries=[aq.EntryData(self._error("AlterQuotas"))])
+
+    def _AlterUserScramCredentialsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        result = au.AlterUserScramCredentialsResult(error_code=self._error("AlterUser"))
+        return au.AlterUserScramCredentialsResponse(results=[result])
+
+    def _AlterPartitionReassignmentsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        return ar.AlterPartitionReassignmentsResponse(error_code=self._error("Reassign"))
 
     def _FindCoordinatorRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         found = fc.Coordinator(node_id=3, error_code=self._error("FindCoordinator"))
@@ -182,6 +196,9 @@ def test_a_client_says_that_it_waits_for_the_quota() -> None:
         ("Metadata", ops.topics),
         ("Metadata", lambda: ops.offsets([ORDERS_0])),
         ("FindCoordinator", lambda: group_operations.coordinator("billing")),
+        ("AlterQuotas", lambda: security.alter_client_quotas({"user": "a"}, removed=["rate"])),
+        ("AlterUser", lambda: security.upsert_user_scram_credentials("a", "secret", bytes)),
+        ("Reassign", lambda: replica_operations.alter_partition_reassignments({ORDERS_0: [1]})),
         ("AlterShare", lambda: share_operations.alter("jobs", {ORDERS_0: 0})),
     ],
 )

@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
+import msgspec
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException
 from confluent_kafka.admin import (
@@ -19,6 +20,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from kcluster import client as k
 from kcluster.client import ApiError, AsyncProducer, ErrorCode, Producer
 from kcluster.supervisor_client.requests import any_broker
 from tests.live import rights_table
@@ -164,3 +166,18 @@ def test_a_cluster_without_acls_says_how_to_get_them(cluster: LiveCluster) -> No
     done = kcluster("acl", "ls", "-c", cluster.name)
     assert done.returncode == 1
     assert "SECURITY_DISABLED" in done.stderr and "--acls" in done.stderr
+
+
+def test_the_admin_client_creates_finds_and_deletes_acls(guarded: LiveCluster) -> None:
+    read = k.Acl(
+        k.ResourceType.TOPIC, k.PatternType.PREFIXED, "own-", ME, "*", k.AclOperation.READ,
+        k.AclPermissionType.ALLOW,
+    )  # fmt: skip
+    matching = k.AclFilter(k.ResourceType.TOPIC, k.PatternType.MATCH, "own-orders")
+    with k.Admin(cluster=NAME) as admin:
+        with pytest.raises(k.ApiError) as refused:
+            admin.create_acls([read, msgspec.structs.replace(read, principal="User:")])
+        assert refused.value.code is k.ErrorCode.INVALID_REQUEST
+        assert admin.describe_acls(matching) == [read]
+        assert admin.delete_acls([matching, k.AclFilter(name="own-")]) == [read]
+        assert read not in admin.describe_acls()

@@ -2,11 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 
 import pytest
 
-from kcluster.client import Admin, ApiError, NewTopic, Producer, TopicPartition
+from kcluster.client import (
+    AclFilter,
+    Admin,
+    ApiError,
+    AsyncAdmin,
+    ClientQuota,
+    NewTopic,
+    Producer,
+    TopicPartition,
+    UsageError,
+)
+from kcluster.client.admin import admin_for
+from kcluster.client.connect import Target
 from kcluster.wire.control import Heal, SetFault
 from kcluster.wire.faults import LinkFault
 from tests.live.conftest import LiveCluster
@@ -61,3 +74,49 @@ def test_a_broker_that_runs_or_does_not_exist_is_not_unregistered(admin: Admin) 
         admin.unregister_broker(99)
     with pytest.raises(ApiError, match="broker 99 does not run"):
         admin.describe_log_dirs([99])
+
+
+def test_quotas_are_set_found_by_their_entity_and_removed(admin: Admin) -> None:
+    named, default = {"user": "metered", "client-id": "app"}, {"user": "metered", "client-id": None}
+    admin.alter_client_quotas(named, {"producer_byte_rate": 1000, "request_percentage": 12.5})
+    admin.alter_client_quotas(default, {"consumer_byte_rate": 2000})
+    admin.alter_client_quotas(named, removed=["producer_byte_rate"])
+    assert admin.describe_client_quotas(named) == [ClientQuota(named, {"request_percentage": 12.5})]
+    assert [each.entity for each in admin.describe_client_quotas(default)] == [default]
+    with pytest.raises(ApiError, match="speed"):
+        admin.alter_client_quotas(named, {"speed": 1})
+    for each in admin.describe_client_quotas({"user": "metered"}):
+        admin.alter_client_quotas(each.entity, removed=list(each.quotas))
+    assert not admin.describe_client_quotas({"user": "metered"})
+
+
+def test_a_user_gets_its_password_for_both_mechanisms_and_is_deleted(
+    cluster: LiveCluster, admin: Admin
+) -> None:
+    async def add() -> None:
+        async with AsyncAdmin(cluster.bootstrap) as own:
+            await own.upsert_user_scram_credentials("carol", "secret")
+
+    asyncio.run(add())
+    credentials = admin.describe_user_scram_credentials()["carol"]
+    assert [each.mechanism for each in credentials] == ["SCRAM-SHA-256", "SCRAM-SHA-512"]
+    with pytest.raises(ApiError, match="must not be empty"):
+        admin.upsert_user_scram_credentials("carol", "")
+    admin.delete_user_scram_credentials("carol")
+    with pytest.raises(ApiError, match="there is no user carol"):
+        admin.delete_user_scram_credentials("carol")
+
+
+def test_a_read_only_admin_reads_quotas_and_users_and_changes_nothing(cluster: LiveCluster) -> None:
+    with admin_for(Target(cluster.bootstrap, is_read_only=True)) as admin:
+        assert "nobody" not in admin.describe_user_scram_credentials()
+        assert not admin.describe_client_quotas({"user": "nobody"})
+        for change in (
+            lambda: admin.upsert_user_scram_credentials("nobody", "secret"),
+            lambda: admin.alter_client_quotas({"user": "nobody"}, {"producer_byte_rate": 1}),
+            lambda: admin.delete_acls([AclFilter()]),
+            lambda: admin.alter_partition_reassignments({TopicPartition("none", 0): None}),
+            lambda: admin.unregister_broker(99),
+        ):
+            with pytest.raises(UsageError, match="read-only"):
+                change()

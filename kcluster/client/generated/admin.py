@@ -14,9 +14,18 @@ from kcluster.client_core.operations import (
 )
 from kcluster.errors import ApiError
 from kcluster.model import TopicPartition
+from kcluster.wire.acl import Acl, AclFilter
 
 
 class AdminMethods(AdminCalls, BlockingRunner):
+    @public
+    def upsert_user_scram_credentials(self, user: str, password: str) -> None:
+        """Create a user or change its password, for SCRAM-SHA-256 and SCRAM-SHA-512.
+
+        Raises ApiError when the name or the password is refused. The mechanisms are changed one
+        after the other, so after a timeout only the first may have the new password."""
+        return self._run(self._waiting_upsert_user_scram_credentials(user, password))
+
     @public
     def cluster(self) -> results.Cluster:
         """The id of the cluster, its running brokers and its controller."""
@@ -69,13 +78,19 @@ class AdminMethods(AdminCalls, BlockingRunner):
 
     @public
     def elect_leaders(
-        self, partitions: Iterable[TopicPartition] | None = None, *, unclean: bool = False
+        self,
+        partitions: Iterable[TopicPartition] | None = None,
+        *,
+        unclean: bool = False,
+        timeout_ms: int = ORDER_MS,
     ) -> list[results.Election]:
         """Elect the preferred replicas as leaders of these partitions, or of all.
 
         With `unclean`, elect any running replica in partitions without a leader. Records that this
-        replica does not have are lost."""
-        return self._run(self._do(operations.elect_leaders(partitions, unclean=unclean)))
+        replica does not have are lost. `timeout_ms` is how long the controller may take."""
+        return self._run(
+            self._do(operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms))
+        )
 
     @public
     def configs(self, name: str, kind: str = "topic") -> list[results.Config]:
@@ -323,3 +338,76 @@ class AdminMethods(AdminCalls, BlockingRunner):
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
         return self._run(self._do(replica_operations.describe_log_dirs(brokers)))
+
+    @public
+    def describe_acls(self, matching: AclFilter | None = None) -> list[Acl]:
+        """All ACLs, or those that match a filter, sorted.
+
+        Raises ApiError with SECURITY_DISABLED when the cluster has no authorizer."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(self._do(security_operations.describe_acls(matching)))
+
+    @public
+    def create_acls(self, acls: Sequence[Acl]) -> None:
+        """Create ACLs. One that exists already is no error.
+
+        Raises ApiError for the first ACL that is refused; others may have been created."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(self._do(security_operations.create_acls(acls)))
+
+    @public
+    def delete_acls(self, filters: Sequence[AclFilter]) -> list[Acl]:
+        """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches
+        all.
+
+        Raises ApiError for the first filter or ACL that is refused; others may have been
+        deleted."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(self._do(security_operations.delete_acls(filters)))
+
+    @public
+    def describe_user_scram_credentials(self) -> dict[str, list[results.ScramCredentialInfo]]:
+        """The users that have a SCRAM password, each with its mechanisms. No request reveals the
+        passwords."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(self._do(security_operations.describe_user_scram_credentials()))
+
+    @public
+    def delete_user_scram_credentials(self, user: str) -> None:
+        """Delete the passwords of a user for all SCRAM mechanisms. Its connections stay open.
+
+        Raises ApiError with RESOURCE_NOT_FOUND when the user has none."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(self._do(security_operations.delete_user_scram_credentials(user)))
+
+    @public
+    def describe_client_quotas(
+        self, entity: Mapping[str, str | None] | None = None
+    ) -> list[results.ClientQuota]:
+        """All quotas, or those whose entity has these parts, such as `{"user": "alice"}`. The name
+        None stands for the default of its type."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(self._do(security_operations.describe_client_quotas(entity)))
+
+    @public
+    def alter_client_quotas(
+        self,
+        entity: Mapping[str, str | None],
+        changes: Mapping[str, float] | None = None,
+        removed: Sequence[str] = (),
+    ) -> None:
+        """Set the quotas in `changes`, such as `producer_byte_rate`, and remove those in `removed`.
+
+        `entity` has the key `user`, `client-id` or both; the name None stands for the default.
+        Other quotas stay as they are. Raises ApiError when one is refused; then none is changed."""
+        from kcluster.client_core import security_operations  # noqa: PLC0415
+
+        return self._run(
+            self._do(security_operations.alter_client_quotas(entity, changes, removed))
+        )

@@ -1,0 +1,189 @@
+"""The operations of Admin on ACLs, SCRAM users and client quotas. Each is a generator.
+
+Sources: KIP-140 and KIP-290 for ACLs, KIP-554 for users, KIP-546 for quotas.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from kcluster.client_core import results as r
+from kcluster.client_core.admin import ANY, Operation
+from kcluster.client_core.mechanisms import ITERATIONS_MIN, SCRAM
+from kcluster.client_core.operations import errors_of, refuse, settled
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire import acl as codes
+from kcluster.wire.acl import Acl, AclFilter, acl_in_response
+from kcluster.wire.messages import alter_client_quotas_request as aq
+from kcluster.wire.messages import alter_user_scram_credentials as au
+from kcluster.wire.messages import describe_client_quotas as dq
+from kcluster.wire.messages import describe_user_scram_credentials as du
+from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
+from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
+from kcluster.wire.messages.describe_acls import DescribeAclsRequest
+
+AclOperation, AclPermissionType = codes.Operation, codes.Permission
+PatternType, ResourceType = codes.Pattern, codes.Resource
+"""`kcluster.client` exports the parts of an ACL by the names that they have in Java."""
+
+MECHANISMS: Final = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
+"""The SCRAM mechanisms by their numbers in requests."""
+
+SALT_BYTES: Final = 16
+
+MATCH_NAME, MATCH_DEFAULT = 0, 1
+"""The match types of DescribeClientQuotas."""
+
+
+# --- ACLs ---------------------------------------------------------------------------------
+
+
+def describe_acls(matching: AclFilter | None = None) -> Operation[list[Acl]]:
+    """All ACLs, or those that match a filter, sorted.
+
+    Raises ApiError with SECURITY_DISABLED when the cluster has no authorizer."""
+    return describe_acls_at(ANY, matching or AclFilter())
+
+
+def describe_acls_at(broker: int, matching: AclFilter) -> Operation[list[Acl]]:
+    """The ACLs that match a filter, as this broker knows them."""
+    response = yield from settled(broker, DescribeAclsRequest(**matching.request_fields()))
+    refuse(response.error_code, response.error_message)
+    return sorted(
+        acl_in_response(resource, entry)
+        for resource in response.resources
+        for entry in resource.acls
+    )
+
+
+def create_acls(acls: Sequence[Acl]) -> Operation[None]:
+    """Create ACLs. One that exists already is no error.
+
+    Raises ApiError for the first ACL that is refused; others may have been created."""
+    for error in (yield from try_create_acls(acls)).values():
+        raise error
+
+
+def try_create_acls(acls: Sequence[Acl]) -> Operation[dict[Acl, ApiError]]:
+    """Create ACLs with one request. Returns the errors of those that were refused."""
+    creations = [
+        AclCreation(
+            resource_type=acl.resource,
+            resource_name=acl.name,
+            resource_pattern_type=acl.pattern,
+            principal=acl.principal,
+            host=acl.host,
+            operation=acl.operation,
+            permission_type=acl.permission,
+        )
+        for acl in acls
+    ]
+    response = yield from settled(ANY, CreateAclsRequest(creations=creations))
+    return errors_of(zip(acls, response.results, strict=True))
+
+
+def delete_acls(filters: Sequence[AclFilter]) -> Operation[list[Acl]]:
+    """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches all.
+
+    Raises ApiError for the first filter or ACL that is refused; others may have been deleted."""
+    request = DeleteAclsRequest(
+        filters=[DeleteAclsFilter(**matching.request_fields()) for matching in filters]
+    )
+    deleted = []
+    for result in (yield from settled(ANY, request)).filter_results:
+        refuse(result.error_code, result.error_message)
+        for entry in result.matching_acls:
+            refuse(entry.error_code, entry.error_message)
+            deleted.append(acl_in_response(entry, entry))
+    return list(dict.fromkeys(deleted))
+
+
+# --- users --------------------------------------------------------------------------------
+
+
+def describe_user_scram_credentials() -> Operation[dict[str, list[r.ScramCredentialInfo]]]:
+    """The users that have a SCRAM password, each with its mechanisms. No request reveals the
+    passwords."""
+    # Null also means all users, but Kafka 4.3 sends no response when it has to refuse that.
+    response = yield from settled(ANY, du.DescribeUserScramCredentialsRequest(users=[]))
+    refuse(response.error_code, response.error_message)
+    return {
+        result.user: [
+            r.ScramCredentialInfo(MECHANISMS.get(info.mechanism, "UNKNOWN"), info.iterations)
+            for info in result.credential_infos
+        ]
+        for result in response.results
+    }
+
+
+def upsert_user_scram_credentials(
+    user: str, password: str, random_bytes: Callable[[int], bytes]
+) -> Operation[None]:
+    """Give a user this password for all SCRAM mechanisms. `random_bytes` makes the salts."""
+    if not password:
+        raise ApiError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "a password must not be empty")
+    # Kafka changes a user only once in a request, so each mechanism has its own.
+    for number, mechanism in MECHANISMS.items():
+        salt = random_bytes(SALT_BYTES)
+        salted = hashlib.pbkdf2_hmac(SCRAM[mechanism], password.encode(), salt, ITERATIONS_MIN)
+        change = au.ScramCredentialUpsertion(user, number, ITERATIONS_MIN, salt, salted)
+        request = au.AlterUserScramCredentialsRequest(upsertions=[change])
+        [result] = (yield from settled(ANY, request)).results
+        refuse(result.error_code, result.error_message)
+
+
+def delete_user_scram_credentials(user: str) -> Operation[None]:
+    """Delete the passwords of a user for all SCRAM mechanisms. Its connections stay open.
+
+    Raises ApiError with RESOURCE_NOT_FOUND when the user has none."""
+    if user not in (yield from describe_user_scram_credentials()):
+        raise ApiError(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {user}")
+    for number in MECHANISMS:
+        deletion = au.ScramCredentialDeletion(name=user, mechanism=number)
+        request = au.AlterUserScramCredentialsRequest(deletions=[deletion])
+        [result] = (yield from settled(ANY, request)).results
+        # The user may lack this mechanism, or an attempt that timed out has deleted it.
+        if result.error_code != ErrorCode.RESOURCE_NOT_FOUND:
+            refuse(result.error_code, result.error_message)
+
+
+# --- quotas -------------------------------------------------------------------------------
+
+
+def describe_client_quotas(
+    entity: Mapping[str, str | None] | None = None,
+) -> Operation[list[r.ClientQuota]]:
+    """All quotas, or those whose entity has these parts, such as `{"user": "alice"}`. The name None
+    stands for the default of its type."""
+    components = [
+        dq.ComponentData(kind, MATCH_DEFAULT if name is None else MATCH_NAME, name)
+        for kind, name in (entity or {}).items()
+    ]
+    response = yield from settled(ANY, dq.DescribeClientQuotasRequest(components=components))
+    refuse(response.error_code, response.error_message)
+    return [
+        r.ClientQuota(
+            {part.entity_type: part.entity_name for part in entry.entity},
+            {quota.key: quota.value for quota in entry.values},
+        )
+        for entry in response.entries or ()
+    ]
+
+
+def alter_client_quotas(
+    entity: Mapping[str, str | None],
+    changes: Mapping[str, float] | None = None,
+    removed: Sequence[str] = (),
+) -> Operation[None]:
+    """Set the quotas in `changes`, such as `producer_byte_rate`, and remove those in `removed`.
+
+    `entity` has the key `user`, `client-id` or both; the name None stands for the default. Other
+    quotas stay as they are. Raises ApiError when one is refused; then none is changed."""
+    parts = [aq.EntityData(entity_type=kind, entity_name=name) for kind, name in entity.items()]
+    ops = [aq.OpData(key=key, value=value) for key, value in (changes or {}).items()]
+    ops += [aq.OpData(key=key, remove=True) for key in removed]
+    request = aq.AlterClientQuotasRequest(entries=[aq.EntryData(entity=parts, ops=ops)])
+    [result] = (yield from settled(ANY, request)).entries
+    refuse(result.error_code, result.error_message)
