@@ -56,26 +56,30 @@ def as_options(pairs: Mapping[str, str]) -> str:
 
 
 def corrected(kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError) -> str:
-    """The options for a hint, with what the user probably meant in place of the settings that
-    `error` is about: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
+    """The options for a hint after `error`, with what the user probably meant in place of invalid
+    settings: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
 
     `kind` is topic or group. `removed` has the keys of --delete."""
-    from kcluster.config.groups import GROUP_SETTINGS
-    from kcluster.config.topics import TOPIC_SETTINGS
-
     if error.code is not ErrorCode.INVALID_CONFIG:
         return ""
-    known = TOPIC_SETTINGS if kind == "topic" else GROUP_SETTINGS
-    meant = dict(next(_meant(*pair, known), pair) for pair in pairs.items())
-    changed = [key for key, value in pairs.items() if meant.get(key) != value]
-    if len(meant) < len(pairs) or not any(key in (error.message or "") for key in changed):
+    meant = dict(next(_corrections(*pair, _definitions(kind)), pair) for pair in pairs.items())
+    if len(meant) < len(pairs) or meant == pairs:
         return ""
     return as_options(meant) + "".join(f" --delete {quoted(key)}" for key in removed)
 
 
-def _meant(key: str, value: str, known: Mapping[str, Definition]) -> Iterator[tuple[str, str]]:
-    """The valid settings that `key=value` may stand for. A unit is never guessed, because a
-    retention of 7 ms in place of 7 days would delete all records."""
+def _definitions(kind: str) -> Mapping[str, Definition]:
+    from kcluster.config.groups import GROUP_SETTINGS
+    from kcluster.config.topics import TOPIC_SETTINGS
+
+    return TOPIC_SETTINGS if kind == "topic" else GROUP_SETTINGS
+
+
+def _corrections(
+    key: str, value: str, known: Mapping[str, Definition]
+) -> Iterator[tuple[str, str]]:
+    """The valid settings that `key=value` may stand for; the first is itself if it is valid. A unit
+    is never guessed, because a retention of 7 ms in place of 7 days would delete all records."""
     from difflib import get_close_matches
 
     key = re.sub("[-_]", ".", key.lower())
@@ -98,4 +102,5 @@ def _meant(key: str, value: str, known: Mapping[str, Definition]) -> Iterator[tu
                 texts.append(str(numbers.whole(value, is_size=True)))
         for text in texts:
             with contextlib.suppress(ApiError):
-                yield name, known[name].parse(text)
+                known[name].parse(text)
+                yield name, text

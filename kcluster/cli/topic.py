@@ -25,9 +25,9 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
-from kcluster.client_core.results import Config, CreatedTopic, Topic
+from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
 from kcluster.command_hints import naming
-from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.model import TopicPartition, counted
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
@@ -67,15 +67,12 @@ def create(
     \b
     kcluster topic create orders -p 6 -r 3 -X retention.ms=60000
     """
-    configs = settings(config)
+    topic = NewTopic(name, partitions, replicas, settings(config))
     with admin_of(cluster, bootstrap) as admin:
-        try:
-            result = _create(admin, name, partitions, replicas, configs, where(cluster, bootstrap))
-        except UsageError as error:
-            if not (if_not_exists and error.why.startswith(ErrorCode.TOPIC_ALREADY_EXISTS.name)):
-                raise
-            output.note(f"topic {name} already exists, and keeps its partitions and settings")
-            return
+        result = _create(admin, topic, where(cluster, bootstrap), may_exist=if_not_exists)
+    if result is None:
+        output.note(f"topic {name} already exists, and keeps its partitions and settings")
+        return
     output.tick(
         f"topic {name}: {counted(result.partitions, 'partition')},"
         f" replication factor {result.replication_factor}"
@@ -91,17 +88,20 @@ def create_topics(cluster: str, topics: list[tuple[str, int, int]]) -> None:
             if name in there:
                 output.tick(f"topic {name} already exists")
             else:
-                _create(admin, name, partitions, replicas, {}, where(cluster, None))
+                _create(admin, NewTopic(name, partitions, replicas), where(cluster, None))
                 output.tick(f"topic {name} created")
 
 
 def _create(
-    admin: Admin, name: str, partitions: int, replicas: int, configs: dict[str, str], at: str
-) -> CreatedTopic:
+    admin: Admin, topic: NewTopic, at: str, *, may_exist: bool = False
+) -> CreatedTopic | None:
+    """Create a topic. With `may_exist`, the result is None if there is one with this name."""
+    name, partitions, replicas = topic.name, topic.partitions, topic.replicas
+
     def again(name: str, partitions: int, replicas: int, options: str = "") -> str:
         counts = {"-p": partitions, "-r": replicas}
         given = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
-        return naming("topic create", name, f"{given}{options or as_options(configs)}{at}")
+        return naming("topic create", name, f"{given}{options or as_options(topic.configs)}{at}")
 
     def hint(error: ApiError) -> str:
         match error.code:
@@ -117,15 +117,21 @@ def _create(
                 return again(name, -1, replicas)
             case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
                 return again(valid, partitions, replicas)
-            case ErrorCode.INVALID_CONFIG if options := corrected("topic", configs, [], error):
+            case ErrorCode.INVALID_CONFIG if options := corrected(
+                "topic", topic.configs, [], error
+            ):
                 return again(name, partitions, replicas, options)
             case ErrorCode.INVALID_CONFIG:
                 return "kcluster topic create --help"
         return f"kcluster topic ls{at}"
 
-    with refusing(f"topic {name} was not created", hint):
-        created = admin.create_topic(name, partitions, replicas, configs)
-    note_topic_settings(configs)
+    try:
+        [created] = admin.create_topics([topic])
+    except ApiError as error:
+        if may_exist and error.code is ErrorCode.TOPIC_ALREADY_EXISTS:
+            return None
+        raise refusal(f"topic {name} was not created", error, hint(error)) from None
+    note_topic_settings(topic.configs)
     return created
 
 
@@ -187,7 +193,7 @@ def _describe(name: str, cluster: str, bootstrap: str | None, output_format: For
             [topic] = admin.topics([name])
         own = [config for config in _configs(admin, name, at) if config.source == "topic"]
         partitions = _with_sizes(cluster, name) if bootstrap is None else _with_ends(admin, topic)
-    idle = {config.name: why for config in own if (why := _without_effect(config))}
+    idle = {config.name: config.no_effect.rstrip(".") for config in own if config.no_effect}
     if output_format is Format.JSON:
         overrides = {config.name: config.value or "" for config in own}
         output.json(
@@ -256,12 +262,6 @@ def _with_ends(admin: Admin, topic: Topic) -> _Described:
              each.replicas, each.isr, start, end]
         )  # fmt: skip
     return _Described(values, rows)
-
-
-def _without_effect(config: Config) -> str:
-    """Why kcluster ignores a setting; "" if it does not. The brokers put the reason into the
-    setting's documentation, because Kafka's protocol has no other field for it."""
-    return (config.documentation or "").partition("Without effect: ")[2].rstrip(".")
 
 
 def _configs(admin: Admin, name: str, at: str) -> list[Config]:

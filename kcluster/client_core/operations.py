@@ -46,6 +46,10 @@ KINDS: Final = {"topic": TOPIC, "broker": BROKER, "group": GROUP}
 
 SOURCES: Final = {1: "topic", 2: "broker", 3: "brokers", 4: "start", 5: "default", 8: "group"}
 
+NO_EFFECT: Final = "Without effect: "
+"""Kafka's protocol has no field for a config that a broker ignores. The brokers of kcluster send
+the reason at the end of the documentation, after this mark."""
+
 SET, DELETE = 0, 1
 """Operations of IncrementalAlterConfigs."""
 
@@ -364,6 +368,7 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
             each.read_only,
             each.is_sensitive,
             each.documentation,
+            (each.documentation or "").partition(NO_EFFECT)[2],
         )
         for each in result.configs
     ]

@@ -85,6 +85,8 @@ class Config(msgspec.Struct, frozen=True):
     is_read_only: bool
     is_sensitive: bool
     documentation: str | None
+    no_effect: str = ""
+    """Why a broker of kcluster accepts the config but ignores it; empty if it has an effect."""
 
 
 class Offset(msgspec.Struct, frozen=True):

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.cli.configs import corrected
 from kcluster.config.topics import check_topic_config
-from kcluster.errors import ApiError
+from kcluster.errors import ApiError, ErrorCode
 
 
 @pytest.mark.parametrize(
@@ -33,3 +33,8 @@ def test_a_setting_is_corrected_only_if_its_meaning_is_clear(given: str, meant: 
     with pytest.raises(ApiError) as refused:
         check_topic_config(key, value)
     assert corrected("topic", {key: value}, [], refused.value) == (meant and f" -X {meant}")
+
+
+def test_a_valid_setting_is_not_corrected_when_the_broker_refuses_another() -> None:
+    pairs = {"cleanup.policy": "compact, delete", "confluent.placement": "x"}
+    assert corrected("topic", pairs, [], ApiError(ErrorCode.INVALID_CONFIG, "cleanup.policy")) == ""

@@ -120,3 +120,10 @@ def test_a_read_only_admin_reads_quotas_and_users_and_changes_nothing(cluster: L
         ):
             with pytest.raises(UsageError, match="read-only"):
                 change()
+
+
+def test_a_config_says_why_the_brokers_ignore_it(cluster: LiveCluster, admin: Admin) -> None:
+    ignored = "remote.copy.lag.ms"
+    configs = {each.name: each for each in admin.configs(cluster.topic(configs={ignored: "5"}))}
+    assert configs[ignored].no_effect == "kcluster has no tiered storage."
+    assert not configs["retention.ms"].no_effect
