@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.cli import numbers, output
 from kcluster.cli.options import Format
+from kcluster.client.admin import Admin
 from kcluster.client_core.results import Config
 from kcluster.command_hints import quoted
 from kcluster.errors import ApiError, ErrorCode, UsageError
@@ -48,6 +49,18 @@ def print_configs(kind: str, name: str, configs: Iterable[Config], output_format
         shown.append("documentation")
         columns.append("DESCRIPTION")
     output.table(columns, [[row[key] for key in shown] for row in rows])
+
+
+def alter_configs(
+    admin: Admin, kind: str, name: str, pairs: Mapping[str, str], removed: Sequence[str]
+) -> None:
+    """Change the settings of a topic or a group. Brokers accept the removal of any name, so this
+    raises ApiError for one that neither kcluster nor the cluster knows, and changes nothing."""
+    if unknown := {key for key in removed if key not in _definitions(kind)}:
+        unknown -= {config.name for config in admin.configs(name, kind)}
+    if unknown:
+        raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown {kind} config name: {min(unknown)}")
+    admin.alter_configs(name, pairs, removed, kind)
 
 
 def as_options(pairs: Mapping[str, str]) -> str:

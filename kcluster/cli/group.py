@@ -9,7 +9,7 @@ import msgspec
 import typer
 
 from kcluster.cli import login, output, records
-from kcluster.cli.configs import corrected, print_configs
+from kcluster.cli.configs import alter_configs, corrected, print_configs
 from kcluster.cli.kafka import admin_of, groups_of, note_deleted, ranges, refusing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -266,7 +266,7 @@ def config(
     with admin_of(cluster, bootstrap) as admin:
         if changes or removed:
             with refusing(f"the settings of group {name} were not changed", hint):
-                admin.alter_configs(name, changes, removed or [], "group")
+                alter_configs(admin, "group", name, changes, removed or [])
             output.tick(f"group {name} changed")
         with refusing(f"cannot read the settings of group {name}", ""):
             configs = admin.configs(name, "group")

@@ -10,7 +10,7 @@ import typer
 
 from kcluster.cli import cleanup, offsets, output
 from kcluster.cli.broker_settings import note_topic_settings
-from kcluster.cli.configs import as_options, corrected, print_configs
+from kcluster.cli.configs import alter_configs, as_options, corrected, print_configs
 from kcluster.cli.kafka import admin_of, refusal, refusing, unless_missing, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -342,7 +342,7 @@ def _alter_configs(
         return naming("topic config", name, f"{options}{at}")
 
     with refusing(f"the settings of topic {name} were not changed", hint, admin, name):
-        admin.alter_configs(name, pairs, removed)
+        alter_configs(admin, "topic", name, pairs, removed)
     note_topic_settings(pairs)
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
-from kcluster.cli.configs import corrected
+from kcluster.cli.configs import alter_configs, corrected
+from kcluster.client import Config
 from kcluster.config.topics import check_topic_config
 from kcluster.errors import ApiError, ErrorCode
 
@@ -38,3 +41,14 @@ def test_a_setting_is_corrected_only_if_its_meaning_is_clear(given: str, meant: 
 def test_a_valid_setting_is_not_corrected_when_the_broker_refuses_another() -> None:
     pairs = {"cleanup.policy": "compact, delete", "confluent.placement": "x"}
     assert corrected("topic", pairs, [], ApiError(ErrorCode.INVALID_CONFIG, "cleanup.policy")) == ""
+
+
+@pytest.mark.parametrize("kind", ["topic", "group"])
+def test_a_setting_that_nobody_knows_is_not_removed(kind: str) -> None:
+    foreign = Config("confluent.placement", "x", kind, False, False, None)
+    admin = Mock(configs=Mock(return_value=[foreign]))
+    with pytest.raises(ApiError, match=f"Unknown {kind} config name: retension"):
+        alter_configs(admin, kind, "orders", {}, [foreign.name, "retension"])
+    admin.alter_configs.assert_not_called()
+    alter_configs(admin, kind, "orders", {}, [foreign.name])
+    admin.alter_configs.assert_called_once()
