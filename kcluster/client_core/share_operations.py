@@ -6,7 +6,7 @@ share group in a partition takes the place of a committed offset.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kcluster.client_core import results as r
@@ -41,18 +41,22 @@ Starts = dict[TopicPartition, Start]
 
 
 def starts(group: str) -> Operation[Starts]:
-    """The start offsets and the lag of a group, in all partitions for which it has a state."""
+    """The start offsets and the lag of a group, in all partitions for which it has a state. Raises
+    ApiError when the coordinator refuses the group or one of the partitions."""
     response, _ = yield from at_coordinator(
         GROUPS, group, _request([group]), lambda each: _code(each.groups[0]), is_read_only=True
     )
     [found] = response.groups
-    refuse(_code(found), found.error_message, f"group {group}")
+    refuse(found.error_code, found.error_message, f"group {group}")
+    for tp, part in _partitions(found.topics):
+        if part.error_code not in NOT_THE_LEADER:
+            refuse(part.error_code, part.error_message, f"the offset of group {group} in {tp}")
     return _starts(found)
 
 
 def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
-    """The same by the group's name, with one request for many groups of a coordinator. Groups whose
-    coordinators have moved since they were listed are left out."""
+    """The same by the group's name, with one request for many groups of a coordinator. Groups with
+    an error are left out, such as those whose coordinators have moved since they were listed."""
     names: dict[int, list[str]] = {}
     for each in {each.group: each for each in listed}.values():
         names.setdefault(each.coordinator, []).append(each.group)
@@ -84,21 +88,26 @@ def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
 
 
 def _code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
-    """The error of the group, or that of a partition whose share coordinator is not ready. A
-    partition without a leader does not hold up the others."""
-    codes = {each.error_code for topic in group.topics for each in topic.partitions}
-    return group.error_code or min(codes & (NOT_YET - NOT_THE_LEADER), default=0)
+    """The error of the group, or else that of a partition. A partition that has no leader or no
+    longer exists does not hold up the others."""
+    codes = {part.error_code for _, part in _partitions(group.topics)}
+    return group.error_code or min(codes - NOT_THE_LEADER - {ErrorCode.NONE}, default=0)
+
+
+def _partitions(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
+    for topic in topics:
+        for part in topic.partitions:
+            yield TopicPartition(topic.topic_name, part.partition_index), part
 
 
 def _starts(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
     return {
-        TopicPartition(topic.topic_name, each.partition_index): Start(
-            each.start_offset if each.start_offset >= 0 else None,
-            each.lag if each.lag >= 0 else None,
+        tp: Start(
+            part.start_offset if part.start_offset >= 0 else None,
+            part.lag if part.lag >= 0 else None,
         )
-        for topic in group.topics
-        for each in topic.partitions
-        if not each.error_code
+        for tp, part in _partitions(group.topics)
+        if not part.error_code
     }
 
 
@@ -125,10 +134,8 @@ def alter(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
         return response.error_code or min(codes & NOT_YET, default=0)
 
     response = yield from _change(group, request, code_of)
-    for topic in response.responses:
-        for each in topic.partitions:
-            tp = TopicPartition(topic.topic_name, each.partition_index)
-            refuse(each.error_code, each.error_message, str(tp))
+    for tp, part in _partitions(response.responses):
+        refuse(part.error_code, part.error_message, str(tp))
 
 
 def delete(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:

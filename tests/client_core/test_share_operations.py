@@ -34,6 +34,8 @@ class Shared(Coordinated):
         self.starts = {0: 1, 1: -1}
         self.loading = 0
         """How many requests find that the share coordinator is not ready."""
+        self.error = ErrorCode.NONE
+        """The error of each partition afterwards."""
 
     def _ShareGroupDescribeRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         own = cd.Assignment(
@@ -44,7 +46,7 @@ class Shared(Coordinated):
         return sd.ShareGroupDescribeResponse(groups=[group])
 
     def _DescribeShareGroupOffsetsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
-        code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if self.loading > 0 else 0
+        code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if self.loading > 0 else self.error
         self.loading -= 1
         partitions = [
             so.DescribeShareGroupOffsetsResponsePartition(
@@ -89,6 +91,16 @@ def test_a_share_group_is_described_with_the_lag_that_its_broker_counts(loading:
     assert (classic.type, jobs.type) == ("classic", "share")
     assert [each.partitions for each in jobs.members] == [[ORDERS_0], [ORDERS_0]]
     assert [(each.committed, each.lag) for each in jobs.partitions] == [(1, 1), (None, None)]
+
+
+def test_a_refused_partition_is_an_error_and_not_a_missing_start_offset() -> None:
+    cluster = Shared()
+    cluster.error = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    for operation in (ops.committed("jobs"), ops.describe_groups()):
+        with pytest.raises(ApiError, match="group jobs in orders-0: TOPIC_AUTHORIZATION_FAILED"):
+            run(cluster, operation)
+    cluster.error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert run(cluster, ops.committed("jobs")) == {}
 
 
 def test_start_offsets_are_read_and_set_like_committed_ones() -> None:
