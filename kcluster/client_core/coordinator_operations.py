@@ -7,20 +7,19 @@ operation times out.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from kcluster.client_core.admin import ANY, Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.exchange import METADATA_VERSION
-from kcluster.client_core.operations import Reason, answered, refuse
+from kcluster.client_core.operations import Reason, answered, described, metadata_request, refuse
+from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages.metadata import (
-    MetadataRequest,
-    MetadataRequestTopic,
     MetadataResponse,
 )
 
@@ -77,16 +76,15 @@ def find_coordinator(kind: Kind, key: str) -> Operation[int]:
     """The id of the broker that coordinates this group or transactional id. It need not exist."""
     with Reason() as reason:
         while True:
-            response = yield from answered(
-                ANY,
-                fc.FindCoordinatorRequest(key=key, key_type=kind.key_type, coordinator_keys=[key]),
-                FIND_COORDINATOR_VERSION,
+            request = fc.FindCoordinatorRequest(
+                key=key, key_type=kind.key_type, coordinator_keys=[key]
             )
-            answer = response.coordinators[0] if response.coordinators else response
-            if answer.error_code not in NOT_YET:
-                refuse(answer.error_code, answer.error_message, f"{kind.name} {key}")
-                return int(answer.node_id)
-            yield from reason.wait(answer.error_code, answer.error_message)
+            response = yield from answered(ANY, request, FIND_COORDINATOR_VERSION)
+            result = response.coordinators[0] if response.coordinators else response
+            if result.error_code not in NOT_YET:
+                refuse(result.error_code, result.error_message, f"{kind.name} {key}")
+                return int(result.node_id)
+            yield from reason.wait(result.error_code, result.error_message)
 
 
 def at_coordinator(
@@ -125,6 +123,14 @@ def in_parts(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
         for receiver, all in keys.items()
         for at in range(0, len(all), KEYS_PER_REQUEST)
     ]
+
+
+def names_by_coordinator(listed: Iterable[GroupListing]) -> dict[int, list[str]]:
+    """The names of listed groups by the id of their coordinator. Each name occurs once."""
+    names: dict[int, list[str]] = {}
+    for listing in {listing.group: listing for listing in listed}.values():
+        names.setdefault(listing.coordinator, []).append(listing.group)
+    return names
 
 
 def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[str]]]:
@@ -188,16 +194,10 @@ def _coordinators(kind: Kind) -> Operation[tuple[Leaders, list[int]]]:
 
     Without the topic, these are all brokers. Few users may describe it, and some cloud services
     hide it by saying that it does not exist."""
-    response = yield from answered(ANY, _metadata(kind), METADATA_VERSION)
+    response = yield from described([kind.topic])
     leaders = _leaders(kind, response)
     ids = {leader for leader, _ in leaders.values()} or {each.node_id for each in response.brokers}
     return leaders, sorted(ids)
-
-
-def _metadata(kind: Kind) -> MetadataRequest:
-    return MetadataRequest(
-        topics=[MetadataRequestTopic(name=kind.topic)], allow_auto_topic_creation=False
-    )
 
 
 def _leaders(kind: Kind, response: MetadataResponse) -> Leaders:
@@ -215,9 +215,8 @@ def _know_that_they_lead(
     would leave its groups or transactional ids out of the list."""
     if not leaders:
         return True
-    responses = yield [
-        Ask(broker, _metadata(kind), METADATA_VERSION, timeout_ms) for broker in brokers
-    ]
+    request = metadata_request([kind.topic])
+    responses = yield [Ask(broker, request, METADATA_VERSION, timeout_ms) for broker in brokers]
     known = {
         broker: {} if response is None else _leaders(kind, response)
         for broker, response in zip(brokers, responses, strict=True)

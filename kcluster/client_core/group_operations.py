@@ -24,6 +24,7 @@ from kcluster.client_core.coordinator_operations import (
     find_coordinator,
     if_supported,
     in_parts,
+    names_by_coordinator,
 )
 from kcluster.client_core.group_types import (
     KNOWN_TYPES,
@@ -42,11 +43,13 @@ from kcluster.client_core.operations import (
     LATEST,
     led,
     offsets,
+    partition_results,
+    per_topic,
     refuse,
 )
 from kcluster.client_core.results import SHARE
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition, by_topic
+from kcluster.model import TopicPartition
 from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages import offset_commit as oc
@@ -209,24 +212,20 @@ def committed_by_listed(
 def fetch_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
     """What listed groups have committed, by the group's name. Share groups are left out, and so are
     groups with an error, such as those that have moved since."""
-    names: dict[int, list[str]] = {}
-    for each in {each.group: each for each in listed if each.type != SHARE}.values():
-        names.setdefault(each.coordinator, []).append(each.group)
+    names = names_by_coordinator(each for each in listed if each.type != SHARE)
     found = yield from if_supported(_fetch_together(names))
     return (yield from _fetch_singly(names)) if found is None else found
 
 
 def _fetch_together(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
     """Send one request for many groups of a coordinator (KIP-709, Kafka 3.0)."""
+
+    def request(some: list[str]) -> of.OffsetFetchRequest:
+        groups = [of.OffsetFetchRequestGroup(group_id=name, topics=None) for name in some]
+        return of.OffsetFetchRequest(groups=groups)
+
     responses = yield [
-        Ask(
-            coordinator,
-            of.OffsetFetchRequest(
-                groups=[of.OffsetFetchRequestGroup(group_id=name, topics=None) for name in some]
-            ),
-            OFFSET_FETCH_VERSION,
-            FIRST_TIMEOUT_MS,
-        )
+        Ask(coordinator, request(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
         for coordinator, some in in_parts(names)
     ]
     return {
@@ -262,9 +261,8 @@ def _only_group(
 def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
     """The partitions with an offset or an error. One that does not exist has neither."""
     return {
-        TopicPartition(topic.name, each.partition_index): each
-        for topic in group.topics
-        for each in topic.partitions
+        tp: each
+        for tp, each in partition_results(group.topics)
         if (each.error_code or each.committed_offset >= 0)
         and each.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     }
@@ -350,15 +348,11 @@ def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operati
     known = yield from led(wanted)
     starts = yield from offsets(known, EARLIEST)
     ends = yield from offsets(known, LATEST)
-    return [
-        msgspec.structs.replace(
-            group,
-            partitions=_rows(
-                group, by_group[group.group], starts, ends, shared.get(group.group, {})
-            ),
-        )
-        for group in found
-    ]
+    described = []
+    for group in found:
+        rows = _rows(group, by_group[group.group], starts, ends, shared.get(group.group, {}))
+        described.append(msgspec.structs.replace(group, partitions=rows))
+    return described
 
 
 def _rows(
@@ -380,20 +374,8 @@ def _rows(
             reached = max(at, end - (shared[tp].lag or 0))
         deleted = 0 if reached is None or start is None else max(0, start - reached)
         lag = None if reached is None or end is None else max(0, end - reached - deleted)
-        rows.append(
-            r.GroupOffset(
-                tp.topic,
-                tp.partition,
-                at,
-                start,
-                end,
-                lag,
-                owner.member if owner is not None else None,
-                owner.host if owner is not None else None,
-                owner.client_id if owner is not None else None,
-                deleted,
-            )
-        )
+        member, host, client = (owner.member, owner.host, owner.client_id) if owner else [None] * 3
+        rows.append(r.GroupOffset(*tp, at, start, end, lag, member, host, client, deleted))
     return rows
 
 
@@ -405,11 +387,9 @@ def delete_group(group: str) -> Operation[None]:
 
     Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
     exist."""
+    request = dg.DeleteGroupsRequest(groups_names=[group])
     response, _ = yield from at_coordinator(
-        GROUPS,
-        group,
-        dg.DeleteGroupsRequest(groups_names=[group]),
-        lambda each: each.results[0].error_code,
+        GROUPS, group, request, lambda each: each.results[0].error_code
     )
     refuse(response.results[0].error_code, None, f"group {group}")
 
@@ -461,29 +441,20 @@ def commit(
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
         return (yield from share_operations.alter(group, offsets))
-    request = oc.OffsetCommitRequest(
-        group_id=group,
-        topics=[
-            oc.OffsetCommitRequestTopic(
-                name=topic,
-                partitions=[
-                    oc.OffsetCommitRequestPartition(
-                        partition_index=index,
-                        committed_offset=offsets[TopicPartition(topic, index)],
-                        committed_metadata=(metadata or {}).get(TopicPartition(topic, index), ""),
-                    )
-                    for index in indexes
-                ],
-            )
-            for topic, indexes in by_topic(offsets).items()
-        ],
+
+    def part_for(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
+        text = (metadata or {}).get(tp, "")
+        return oc.OffsetCommitRequestPartition(tp.partition, offsets[tp], committed_metadata=text)
+
+    topics = per_topic(
+        offsets, lambda name, parts: oc.OffsetCommitRequestTopic(name, partitions=parts), part_for
     )
+    request = oc.OffsetCommitRequest(group_id=group, topics=topics)
     response, _ = yield from at_coordinator(GROUPS, group, request, _first, OFFSET_COMMIT_VERSION)
     if share is None and _first(response) in OTHER_TYPE and (yield from _is_share_group(group)):
         return (yield from commit(group, offsets, share=True))
-    for topic in response.topics:
-        for each in topic.partitions:
-            refuse(each.error_code, None, f"{topic.name}-{each.partition_index}")
+    for tp, part in partition_results(response.topics):
+        refuse(part.error_code, None, str(tp))
 
 
 def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
@@ -492,27 +463,20 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
     Raises ApiError when members of the group are subscribed to their topics. A share group must
     have no members, and `partitions` must have all partitions of their topics."""
     partitions = list(partitions)
-    request = od.OffsetDeleteRequest(
-        group_id=group,
-        topics=[
-            od.OffsetDeleteRequestTopic(
-                name=topic,
-                partitions=[
-                    od.OffsetDeleteRequestPartition(partition_index=index) for index in indexes
-                ],
-            )
-            for topic, indexes in by_topic(partitions).items()
-        ],
+    topics = per_topic(
+        partitions,
+        od.OffsetDeleteRequestTopic,
+        lambda tp: od.OffsetDeleteRequestPartition(tp.partition),
     )
+    request = od.OffsetDeleteRequest(group_id=group, topics=topics)
     response, _ = yield from at_coordinator(GROUPS, group, request, lambda each: each.error_code)
     if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (yield from _is_share_group(group)):
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
         return (yield from share_operations.delete(group, partitions))
     refuse(response.error_code, None, f"group {group}")
-    for topic in response.topics:
-        for each in topic.partitions:
-            refuse(each.error_code, None, f"{topic.name}-{each.partition_index}")
+    for tp, part in partition_results(response.topics):
+        refuse(part.error_code, None, str(tp))
 
 
 def _first(response: oc.OffsetCommitResponse) -> int:

@@ -52,85 +52,55 @@ def describe_request(type: str, names: list[str]) -> Message:
 
 
 def as_described(listed: r.GroupListing, group: Any) -> r.Group:
-    """`group` is a part of the response to `describe_request`."""
-    if listed.type == SHARE:
-        return _share_group(listed, group)
-    if listed.type == STREAMS:
-        return _streams_group(listed, group)
-    return (_consumer_group if listed.type == CONSUMER else _classic_group)(listed, group)
+    """Convert `group`, which is a part of the response to `describe_request`."""
+    type = listed.type or CLASSIC
+    if type == CLASSIC:
+        protocol_type, protocol = group.protocol_type, group.protocol_data
+        members = [_classic_member(member, protocol_type) for member in group.members]
+    elif type == STREAMS:
+        protocol_type, protocol, members = STREAMS, "", _streams_members(group)
+    else:
+        protocol_type, protocol = SHARE if type == SHARE else PROTOCOL_TYPE, group.assignor_name
+        members = list(map(_share_member if type == SHARE else _consumer_member, group.members))
+    epochs = (None, None) if type == CLASSIC else (group.group_epoch, group.assignment_epoch)
+    members.sort(key=lambda member: (member.client_id, member.member))
+    state, coordinator = group.group_state, listed.coordinator
+    return r.Group(
+        listed.group, state, protocol_type, protocol, coordinator, members, [], type, *epochs
+    )
 
 
 def as_listed(listed: r.GroupListing) -> r.Group:
-    """What is known of a group that cannot be described."""
+    """A group that cannot be described, with the fields that its listing has."""
     return r.Group(
         listed.group, listed.state, listed.protocol_type, "", listed.coordinator, [],
         type=listed.type or CLASSIC, are_members_known=False,
     )  # fmt: skip
 
 
-def _classic_group(listed: r.GroupListing, group: de.DescribedGroup) -> r.Group:
-    members = [
-        r.GroupMember(
-            each.member_id,
-            each.group_instance_id,
-            each.client_id,
-            each.client_host.removeprefix("/"),
-            assigned(group.protocol_type, each.member_assignment),
-        )
-        for each in group.members
-    ]
-    return r.Group(
-        listed.group,
-        group.group_state,
-        group.protocol_type,
-        group.protocol_data,
-        listed.coordinator,
-        _in_order(members),
-    )
+def _identity(member: Any, instance_id: str | None) -> tuple[str, str | None, str, str]:
+    """The first fields of a GroupMember. Kafka sends the host with a leading slash."""
+    return member.member_id, instance_id, member.client_id, member.client_host.removeprefix("/")
 
 
-def _consumer_group(listed: r.GroupListing, group: cd.DescribedGroup) -> r.Group:
-    members = [
-        r.GroupMember(
-            each.member_id,
-            each.instance_id,
-            each.client_id,
-            each.client_host.removeprefix("/"),
-            _partitions(each.assignment),
-            each.member_epoch,
-            _partitions(each.target_assignment),
-            MEMBER_TYPES.get(each.member_type, ""),
-        )
-        for each in group.members
-    ]
-    return r.Group(
-        listed.group,
-        group.group_state,
-        PROTOCOL_TYPE,
-        group.assignor_name,
-        listed.coordinator,
-        _in_order(members),
-        type=CONSUMER,
-        epoch=group.group_epoch,
-        assignment_epoch=group.assignment_epoch,
-    )
+def _classic_member(member: de.DescribedGroupMember, protocol_type: str) -> r.GroupMember:
+    partitions = assigned(protocol_type, member.member_assignment)
+    return r.GroupMember(*_identity(member, member.group_instance_id), partitions)
 
 
-def _share_group(listed: r.GroupListing, group: sd.DescribedGroup) -> r.Group:
-    members = [
-        r.GroupMember(
-            each.member_id, None, each.client_id, each.client_host.removeprefix("/"),
-            own := _partitions(each.assignment), each.member_epoch, own, SHARE,
-        )
-        for each in group.members
-    ]  # fmt: skip
-    return r.Group(
-        listed.group, group.group_state, SHARE, group.assignor_name, listed.coordinator,
-        _in_order(members), [], SHARE, group.group_epoch, group.assignment_epoch,
-    )  # fmt: skip
+def _consumer_member(member: cd.Member) -> r.GroupMember:
+    own, target = _partitions(member.assignment), _partitions(member.target_assignment)
+    identity = _identity(member, member.instance_id)
+    protocol = MEMBER_TYPES.get(member.member_type, "")
+    return r.GroupMember(*identity, own, member.member_epoch, target, protocol)
 
 
-def _streams_group(listed: r.GroupListing, group: st.DescribedGroup) -> r.Group:
+def _share_member(member: sd.Member) -> r.GroupMember:
+    own = _partitions(member.assignment)
+    return r.GroupMember(*_identity(member, None), own, member.member_epoch, own, SHARE)
+
+
+def _streams_members(group: st.DescribedGroup) -> list[r.GroupMember]:
     parts = group.topology.subtopologies if group.topology is not None else None
     topics = {
         each.subtopology_id: each.source_topics + [t.name for t in each.repartition_source_topics]
@@ -146,22 +116,13 @@ def _streams_group(listed: r.GroupListing, group: st.DescribedGroup) -> r.Group:
             for index in tasks.partitions
         )
 
-    members = [
-        r.GroupMember(
-            each.member_id, each.instance_id, each.client_id, each.client_host.removeprefix("/"),
-            read_by(each.assignment), each.member_epoch, read_by(each.target_assignment),
-            CLASSIC if each.is_classic else STREAMS,
-        )
-        for each in group.members
-    ]  # fmt: skip
-    return r.Group(
-        listed.group, group.group_state, STREAMS, "", listed.coordinator, _in_order(members), [],
-        STREAMS, group.group_epoch, group.assignment_epoch,
-    )  # fmt: skip
+    def converted(member: st.Member) -> r.GroupMember:
+        own, target = read_by(member.assignment), read_by(member.target_assignment)
+        identity = _identity(member, member.instance_id)
+        protocol = CLASSIC if member.is_classic else STREAMS
+        return r.GroupMember(*identity, own, member.member_epoch, target, protocol)
 
-
-def _in_order(members: list[r.GroupMember]) -> list[r.GroupMember]:
-    return sorted(members, key=lambda each: (each.client_id, each.member))
+    return list(map(converted, group.members))
 
 
 def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:

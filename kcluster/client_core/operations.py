@@ -70,8 +70,7 @@ def answered(
         yield Pause()
         if broker != ANY:
             # Over TCP, only Metadata has the address of a broker, and it may have changed.
-            request_for_brokers = m.MetadataRequest(topics=[], allow_auto_topic_creation=False)
-            yield Ask(ANY, request_for_brokers, METADATA_VERSION)
+            yield Ask(ANY, metadata_request([]), METADATA_VERSION)
 
 
 def settled(broker: int, request: Message, timeout_ms: int | None = None) -> Operation[Any]:
@@ -149,14 +148,9 @@ class Reason:
 def cluster() -> Operation[r.Cluster]:
     """The id of the cluster, its running brokers and its controller."""
     response = yield from described([])
-    return r.Cluster(
-        response.cluster_id,
-        response.controller_id,
-        [
-            r.Broker(each.node_id, each.host, each.port, each.rack)
-            for each in sorted(response.brokers, key=lambda each: each.node_id)
-        ],
-    )
+    brokers = [r.Broker(each.node_id, each.host, each.port, each.rack) for each in response.brokers]
+    brokers.sort(key=lambda broker: broker.id)
+    return r.Cluster(response.cluster_id, response.controller_id, brokers)
 
 
 def topics(names: Sequence[str] | None = None, *, internal: bool = False) -> Operation[
@@ -173,32 +167,25 @@ def topics(names: Sequence[str] | None = None, *, internal: bool = False) -> Ope
             refuse(topic.error_code, _no_topic(topic), "")
         elif topic.error_code or (topic.is_internal and not internal):
             continue
-        found.append(
-            r.Topic(
-                topic.name or "",
-                topic_id_text(topic.topic_id),
-                topic.is_internal,
-                [
-                    r.Partition(
-                        each.partition_index,
-                        each.leader_id,
-                        each.leader_epoch,
-                        list(each.replica_nodes),
-                        list(each.isr_nodes),
-                        list(each.offline_replicas),
-                    )
-                    for each in sorted(topic.partitions, key=lambda each: each.partition_index)
-                ],
-            )
-        )
+        partitions = sorted(map(_partition, topic.partitions), key=lambda each: each.index)
+        id = topic_id_text(topic.topic_id)
+        found.append(r.Topic(topic.name or "", id, topic.is_internal, partitions))
     return found
+
+
+def _partition(part: m.MetadataResponsePartition) -> r.Partition:
+    brokers = list(part.replica_nodes), list(part.isr_nodes), list(part.offline_replicas)
+    return r.Partition(part.partition_index, part.leader_id, part.leader_epoch, *brokers)
 
 
 def described(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
     """A Metadata response about these topics, or about all (None). It creates no topic."""
+    return answered(ANY, metadata_request(names), METADATA_VERSION)
+
+
+def metadata_request(names: Iterable[str] | None) -> m.MetadataRequest:
     wanted = None if names is None else [m.MetadataRequestTopic(name=name) for name in names]
-    request = m.MetadataRequest(topics=wanted, allow_auto_topic_creation=False)
-    return (yield from answered(ANY, request, METADATA_VERSION))  # type: ignore[no-any-return]
+    return m.MetadataRequest(topics=wanted, allow_auto_topic_creation=False)
 
 
 def _described_in_full(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
@@ -294,22 +281,16 @@ def delete_topics(*names: str) -> Operation[None]:
 
 def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     """Delete topics with one request. Returns the errors of those that were not deleted."""
-    response = yield from ordered(
-        dt.DeleteTopicsRequest(
-            topics=[dt.DeleteTopicState(name=name) for name in names],
-            topic_names=list(names),
-            timeout_ms=ORDER_MS,
-        ),
-    )
+    states = [dt.DeleteTopicState(name=name) for name in names]
+    request = dt.DeleteTopicsRequest(topics=states, topic_names=list(names), timeout_ms=ORDER_MS)
+    response = yield from ordered(request)
     return errors_of((topic.name or "", topic) for topic in response.responses)
 
 
 def add_partitions(name: str, count: int) -> Operation[None]:
     """Raise the number of partitions of a topic to `count`. It can never be lowered."""
     wanted = cp.CreatePartitionsTopic(name=name, count=count, assignments=None)
-    response = yield from ordered(
-        cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS),
-    )
+    response = yield from ordered(cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS))
     [result] = response.results
     refuse(result.error_code, result.error_message)
 
@@ -326,10 +307,7 @@ def elect_leaders(
     replica does not have are lost. `timeout_ms` is how long the controller may take."""
     wanted = None
     if partitions is not None:
-        wanted = [
-            el.TopicPartitions(topic=topic, partitions=indexes)
-            for topic, indexes in by_topic(partitions).items()
-        ]
+        wanted = per_topic(partitions, el.TopicPartitions, lambda tp: tp.partition)
     request = el.ElectLeadersRequest(
         election_type=int(unclean), topic_partitions=wanted, timeout_ms=timeout_ms
     )
@@ -354,10 +332,8 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
     resource = dc.DescribeConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configuration_keys=None
     )
-    response = yield from settled(
-        _broker_for_configs(kind, name),
-        dc.DescribeConfigsRequest(resources=[resource], include_documentation=True),
-    )
+    request = dc.DescribeConfigsRequest(resources=[resource], include_documentation=True)
+    response = yield from settled(_broker_for_configs(kind, name), request)
     [result] = response.results
     refuse(result.error_code, result.error_message)
     return [
@@ -387,22 +363,14 @@ def alter_configs(
     `name` and `kind` are as for `configs`; the broker "" stands for all brokers. Other configs stay
     as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError when one
     is refused; then none is changed."""
-    altered = [
-        ac.AlterableConfig(name=key, config_operation=SET, value=value)
-        for key, value in (changes or {}).items()
-    ]
-    altered += [
-        ac.AlterableConfig(name=key, config_operation=DELETE, value=None) for key in removed
-    ]
+    altered = [ac.AlterableConfig(key, SET, value) for key, value in (changes or {}).items()]
+    altered += [ac.AlterableConfig(key, DELETE, None) for key in removed]
     resource = ac.AlterConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configs=altered
     )
     broker = _broker_for_configs(kind, name)
-    response = yield from settled(
-        broker,
-        ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only),
-        ORDER_MS + 5_000 if broker == ANY else None,
-    )
+    request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only)
+    response = yield from (ordered(request) if broker == ANY else settled(broker, request))
     [result] = response.responses
     refuse(result.error_code, result.error_message)
 
@@ -435,21 +403,12 @@ def offsets(
     Raises ApiError when a partition does not exist or has no leader."""
     isolation = isolation_number(isolation_level)
 
+    def part(tp: TopicPartition) -> lo.ListOffsetsPartition:
+        return lo.ListOffsetsPartition(partition_index=tp.partition, timestamp=at)
+
     def request(some: list[TopicPartition]) -> Message:
-        return lo.ListOffsetsRequest(
-            replica_id=CONSUMER,
-            isolation_level=isolation,
-            topics=[
-                lo.ListOffsetsTopic(
-                    name=topic,
-                    partitions=[
-                        lo.ListOffsetsPartition(partition_index=index, timestamp=at)
-                        for index in indexes
-                    ],
-                )
-                for topic, indexes in by_topic(some).items()
-            ],
-        )
+        topics = per_topic(some, lo.ListOffsetsTopic, part)
+        return lo.ListOffsetsRequest(replica_id=CONSUMER, isolation_level=isolation, topics=topics)
 
     found = yield from at_leaders(partitions, request)
     return {
@@ -465,22 +424,12 @@ def delete_records(
     Returns for each partition its new log start offset, or an ApiError if it was refused there. So
     some partitions can succeed while others fail."""
 
+    def part(tp: TopicPartition) -> dr.DeleteRecordsPartition:
+        return dr.DeleteRecordsPartition(partition_index=tp.partition, offset=before[tp])
+
     def request(some: list[TopicPartition]) -> Message:
-        return dr.DeleteRecordsRequest(
-            topics=[
-                dr.DeleteRecordsTopic(
-                    name=topic,
-                    partitions=[
-                        dr.DeleteRecordsPartition(
-                            partition_index=index, offset=before[TopicPartition(topic, index)]
-                        )
-                        for index in indexes
-                    ],
-                )
-                for topic, indexes in by_topic(some).items()
-            ],
-            timeout_ms=timeout_ms,
-        )
+        topics = per_topic(some, dr.DeleteRecordsTopic, part)
+        return dr.DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
     found = yield from at_leaders(before, request, timeout_ms + 5_000, keeps_refusals=True)
     return {
@@ -534,11 +483,24 @@ def at_leaders(
     return dict(sorted(found.items()))
 
 
+def per_topic(
+    partitions: Iterable[TopicPartition],
+    topic_type: Callable[[str, list[Any]], K],
+    part_for: Callable[[TopicPartition], object],
+) -> list[K]:
+    """The topics of a request about these partitions. `topic_type` makes a topic of its name and
+    its parts, and `part_for` returns the part of the request for one partition."""
+    return [
+        topic_type(topic, [part_for(TopicPartition(topic, index)) for index in indexes])
+        for topic, indexes in by_topic(partitions).items()
+    ]
+
+
 def partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
     """Each partition in these topics of a response, with its part of the response."""
     for topic in topics:
         for part in topic.partitions:
-            yield TopicPartition(topic.name, part.partition_index), part
+            yield TopicPartition(topic.name or "", part.partition_index), part
 
 
 def _leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
@@ -554,8 +516,4 @@ def _leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartit
 
 
 def leaders_in(response: m.MetadataResponse) -> dict[TopicPartition, int]:
-    return {
-        TopicPartition(topic.name or "", part.partition_index): part.leader_id
-        for topic in response.topics
-        for part in topic.partitions
-    }
+    return {tp: part.leader_id for tp, part in partition_results(response.topics)}

@@ -15,11 +15,12 @@ from kcluster.client_core.operations import (
     cluster,
     errors_of,
     partition_results,
+    per_topic,
     refuse,
     settled,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition, by_topic
+from kcluster.model import TopicPartition
 from kcluster.wire.messages import alter_partition_reassignments as ar
 from kcluster.wire.messages.describe_log_dirs import DescribeLogDirsRequest
 from kcluster.wire.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
@@ -54,18 +55,11 @@ def try_alter_partition_reassignments(
 ) -> Operation[dict[TopicPartition, ApiError]]:
     """Start or cancel reassignments with one request, and return the errors of the partitions that
     are refused. Raises ApiError when the whole request is refused."""
-    topics = [
-        ar.ReassignableTopic(
-            name=topic,
-            partitions=[
-                ar.ReassignablePartition(
-                    partition_index=index, replicas=targets[TopicPartition(topic, index)]
-                )
-                for index in indexes
-            ],
-        )
-        for topic, indexes in by_topic(targets).items()
-    ]
+    topics = per_topic(
+        targets,
+        ar.ReassignableTopic,
+        lambda tp: ar.ReassignablePartition(tp.partition, targets[tp]),
+    )
     request = ar.AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=ORDER_MS)
     response = yield from settled(ANY, request)
     refuse(response.error_code, response.error_message)

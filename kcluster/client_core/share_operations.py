@@ -17,9 +17,10 @@ from kcluster.client_core.coordinator_operations import (
     GROUPS,
     at_coordinator,
     in_parts,
+    names_by_coordinator,
 )
 from kcluster.client_core.exchange import NOT_THE_LEADER
-from kcluster.client_core.operations import refuse
+from kcluster.client_core.operations import per_topic, refuse
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.message import Message
@@ -57,12 +58,9 @@ def starts(group: str) -> Operation[Starts]:
 def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
     """The same by the group's name, with one request for many groups of a coordinator. Groups with
     an error are left out, such as those whose coordinators have moved since they were listed."""
-    names: dict[int, list[str]] = {}
-    for each in {each.group: each for each in listed}.values():
-        names.setdefault(each.coordinator, []).append(each.group)
     responses = yield [
         Ask(coordinator, _request(some), timeout_ms=FIRST_TIMEOUT_MS)
-        for coordinator, some in in_parts(names)
+        for coordinator, some in in_parts(names_by_coordinator(listed))
     ]
     return {
         group.group_id: _starts(group)
@@ -113,21 +111,12 @@ def _starts(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
 
 def alter(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
     """Set start offsets of a group without members. A group that does not exist is created."""
-    request = ao.AlterShareGroupOffsetsRequest(
-        group_id=group,
-        topics=[
-            ao.AlterShareGroupOffsetsRequestTopic(
-                topic_name=topic,
-                partitions=[
-                    ao.AlterShareGroupOffsetsRequestPartition(
-                        partition_index=index, start_offset=offsets[TopicPartition(topic, index)]
-                    )
-                    for index in indexes
-                ],
-            )
-            for topic, indexes in by_topic(offsets).items()
-        ],
-    )
+
+    def part_for(tp: TopicPartition) -> ao.AlterShareGroupOffsetsRequestPartition:
+        return ao.AlterShareGroupOffsetsRequestPartition(tp.partition, start_offset=offsets[tp])
+
+    topics = per_topic(offsets, ao.AlterShareGroupOffsetsRequestTopic, part_for)
+    request = ao.AlterShareGroupOffsetsRequest(group_id=group, topics=topics)
 
     def code_of(response: ao.AlterShareGroupOffsetsResponse) -> int:
         codes = {each.error_code for topic in response.responses for each in topic.partitions}

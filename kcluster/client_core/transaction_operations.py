@@ -23,9 +23,9 @@ from kcluster.client_core.coordinator_operations import (
     at_coordinator,
     in_parts,
 )
-from kcluster.client_core.operations import Reason, at_leaders, refuse, topics
+from kcluster.client_core.operations import Reason, at_leaders, per_topic, refuse, topics
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition, by_topic
+from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import describe_producers as dp
 from kcluster.wire.messages import describe_transactions as dt
@@ -78,14 +78,8 @@ def _describe(is_wanted: Callable[[r.TransactionListing], bool]) -> Operation[li
                 if is_wanted(each):
                     ids.setdefault(each.coordinator, []).append(each.transactional_id)
             parts = in_parts(ids)
-            responses = yield [
-                Ask(
-                    broker,
-                    dt.DescribeTransactionsRequest(transactional_ids=some),
-                    timeout_ms=FIRST_TIMEOUT_MS,
-                )
-                for broker, some in parts
-            ]
+            requests = [(id, dt.DescribeTransactionsRequest(some)) for id, some in parts]
+            responses = yield [Ask(*each, timeout_ms=FIRST_TIMEOUT_MS) for each in requests]
             if None in responses:
                 yield from reason.wait(ErrorCode.COORDINATOR_NOT_AVAILABLE)
                 continue
@@ -218,12 +212,8 @@ def _open_in_logs(
     partitions: Iterable[TopicPartition],
 ) -> Operation[list[tuple[TopicPartition, dp.ProducerState]]]:
     def request(some: list[TopicPartition]) -> Message:
-        return dp.DescribeProducersRequest(
-            topics=[
-                dp.TopicRequest(name=topic, partition_indexes=indexes)
-                for topic, indexes in by_topic(some).items()
-            ]
-        )
+        topics = per_topic(some, dp.TopicRequest, lambda tp: tp.partition)
+        return dp.DescribeProducersRequest(topics=topics)
 
     found: dict[TopicPartition, tuple[Any, int]] = {}
     left = sorted(partitions)
@@ -247,14 +237,10 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
     coordinator will still end it. `fence_producer` aborts such a transaction in all of its
     partitions."""
     about = f"the transaction at offset {first_offset} of {partition}"
-    found = [
-        each
-        for each in (yield from open_transactions([partition]))
-        if each.first_offset == first_offset
-    ]
-    if not found:
+    in_log = yield from open_transactions([partition])
+    hanging = next((each for each in in_log if each.first_offset == first_offset), None)
+    if hanging is None:
         raise ApiError(ErrorCode.INVALID_TXN_STATE, f"{about} is not open")
-    [hanging] = found
     if hanging.transaction is not None:
         raise ApiError(
             ErrorCode.INVALID_TXN_STATE,
@@ -267,11 +253,7 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
             producer_id=hanging.producer_id,
             producer_epoch=hanging.producer_epoch,
             transaction_result=False,
-            topics=[
-                wm.WritableTxnMarkerTopic(
-                    name=partition.topic, partition_indexes=[partition.partition]
-                )
-            ],
+            topics=per_topic(some, wm.WritableTxnMarkerTopic, lambda tp: tp.partition),
             # A producer without a marker has the epoch -1, which leaders would refuse.
             coordinator_epoch=max(hanging.coordinator_epoch, 0),
         )
