@@ -18,9 +18,9 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import argument, option
+from kcluster.client import trimming
 from kcluster.client.admin import Admin
-from kcluster.client.trimming import REASONS, first_kept
-from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP, delete_records
+from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Offset
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
@@ -118,10 +118,8 @@ def _reading_offsets(topic: str) -> Iterator[None]:
     try:
         yield
     except ApiError as error:
-        raise Unhealthy(
-            f"the offsets of topic {topic} could not be read",
-            f"{error.code.name}: {error}", "kcluster status",
-        ) from None  # fmt: skip
+        what = f"the offsets of topic {topic} could not be read"
+        raise Unhealthy(what, f"{error.code.name}: {error}", "kcluster status") from None
 
 
 @app.command()
@@ -157,15 +155,13 @@ def trim(
                 f"kcluster topic trim {name}-0 --before {before}",
             )
         with _reading_offsets(topic):
-            wanted = first_kept(admin, partitions, position)
-        timeout_ms = milliseconds(timeout)
-        answers = admin.do(delete_records(wanted, timeout_ms), timeout_ms + 10_000)
-    results = sorted(answers.items())
+            wanted = trimming.offsets_at(admin, partitions, position)
+        results = trimming.trim(admin, wanted, milliseconds(timeout)).items()
     rows = [
         {
             "partition": tp.partition,
             "before": wanted[tp],
-            "log_start": None if isinstance(each, ApiError) else _known(each.offset),
+            "log_start": None if isinstance(each, ApiError) else _known(each),
             "error": each.code.name if isinstance(each, ApiError) else None,
         }
         for tp, each in results
@@ -178,5 +174,4 @@ def trim(
     for tp, each in results:
         if isinstance(each, ApiError):
             hint = f"kcluster topic offsets {topic}{kafka.where(cluster, bootstrap)}"
-            error = ApiError(each.code, REASONS.get(each.code))
-            raise kafka.refusal(f"{tp} was not trimmed", error, hint)
+            raise kafka.refusal(f"{tp} was not trimmed", each, hint)

@@ -1,4 +1,4 @@
-"""Reads positions in topics as users type them, on the command line and on the screen.
+"""Reads positions in topics as users type them, on the command line and in the TUI.
 
     start   end   1200   -100   @12:00   @2026-01-31T12:00   @-5m
 

@@ -1,4 +1,4 @@
-"""Resets the offsets of a consumer group or share group, for `kcluster group reset` and the screen.
+"""Resets the offsets of a consumer group or share group, for `kcluster group reset` and the TUI.
 
 As in Kafka, a group with members cannot be reset: they would commit their own offsets again.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from kcluster.client.admin import Admin
-from kcluster.client_core.operations import EARLIEST, LATEST
+from kcluster.client.trimming import offsets_at
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
@@ -37,34 +37,15 @@ def new_offsets(
     `to` is a position, or by how many records to move the committed offsets forward. Partitions
     that do not exist any more are left out, and in the second case also those without a committed
     offset."""
-    wanted = sorted(partitions)
-    known = admin.led(wanted)
-    starts = _offsets(admin, known, EARLIEST)
-    ends = _offsets(admin, known, LATEST)
-    targets: dict[TopicPartition, int]
+    led = admin.led(partitions)
+    starts, ends = (
+        offsets_at(admin, led, From(Place.START)),
+        offsets_at(admin, led, From(Place.END)),
+    )
     if isinstance(to, int):
-        targets = {tp: at + to for tp in wanted if (at := committed.get(tp)) is not None}
+        targets = {tp: at + to for tp in led if (at := committed.get(tp)) is not None}
+    elif to.place is Place.END:
+        targets = ends
     else:
-        match to.place:
-            case Place.START:
-                targets = starts
-            case Place.END:
-                targets = ends
-            case Place.OFFSET:
-                targets = dict.fromkeys(wanted, to.value)
-            case Place.LAST:
-                targets = {tp: end - to.value for tp, end in ends.items()}
-            case _:
-                found = _offsets(admin, known, to.value)
-                targets = {tp: at if at >= 0 else ends[tp] for tp, at in found.items()}
-    return {
-        tp: max(starts[tp], min(targets[tp], ends[tp]))
-        for tp in wanted
-        if tp in targets and tp in starts and tp in ends
-    }
-
-
-def _offsets(
-    admin: Admin, partitions: Iterable[TopicPartition], at: int
-) -> dict[TopicPartition, int]:
-    return {tp: each.offset for tp, each in admin.offsets(partitions, at).items()}
+        targets = offsets_at(admin, led, to)
+    return {tp: max(starts[tp], min(at, ends[tp])) for tp, at in targets.items()}

@@ -1,14 +1,14 @@
-"""Deletes the oldest records of a topic, for `kcluster topic trim` and for the screen."""
+"""Looks up positions and deletes the records before them, for the commands and the TUI."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from kcluster.client.admin import Admin
-from kcluster.client_core.operations import LATEST
+from kcluster.client_core.operations import EARLIEST, LATEST, delete_records
 from kcluster.client_core.places import From, Place
-from kcluster.errors import ErrorCode
+from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicPartition
 
 REASONS: Final = {
@@ -19,18 +19,43 @@ REASONS: Final = {
 }
 """Why a partition was not trimmed, by the error code of its leader."""
 
+RESPONSE_MS: Final = 10_000
+"""How much longer than its replicas a deletion may take."""
 
-def first_kept(
-    admin: Admin, partitions: Sequence[TopicPartition], before: From
+
+def offsets_at(
+    admin: Admin, partitions: Sequence[TopicPartition], position: From
 ) -> dict[TopicPartition, int]:
-    """The offset of the first record to keep in each partition. `before` is END, an OFFSET or a
-    TIME. Raises ApiError when a leader does not answer."""
-    if before.place is Place.OFFSET:
-        return dict.fromkeys(partitions, before.value)
-    ends = {tp: each.offset for tp, each in admin.offsets(partitions, LATEST).items()}
-    if before.place is Place.END:
-        return ends
-    assert before.place is Place.TIME, before
-    since = admin.offsets(partitions, before.value)
+    """The offset that a position stands for in each partition. It may be outside the log. Raises
+    ApiError when a leader does not respond."""
+
+    def look_up(at: int) -> dict[TopicPartition, int]:
+        return {tp: each.offset for tp, each in admin.offsets(partitions, at).items()}
+
+    match position.place:
+        case Place.OFFSET:
+            return dict.fromkeys(partitions, position.value)
+        case Place.START:
+            return look_up(EARLIEST)
+        case Place.END:
+            return look_up(LATEST)
+        case Place.LAST:
+            return {tp: end - position.value for tp, end in look_up(LATEST).items()}
+    # The ends come first, so that a record that arrives meanwhile is not before the position.
+    ends = look_up(LATEST)
     # An offset below 0 means that all records of the partition are older than that time.
-    return {tp: since[tp].offset if since[tp].offset >= 0 else end for tp, end in ends.items()}
+    return {tp: at if at >= 0 else ends[tp] for tp, at in look_up(position.value).items()}
+
+
+def trim(
+    admin: Admin, before: Mapping[TopicPartition, int], timeout_ms: int
+) -> dict[TopicPartition, int | ApiError]:
+    """Delete the records before these offsets. Returns for each partition its new log start offset,
+    or an error that says why it was not trimmed."""
+    results = admin.do(delete_records(before, timeout_ms), timeout_ms + RESPONSE_MS)
+    return {
+        tp: ApiError(each.code, REASONS.get(each.code))
+        if isinstance(each, ApiError)
+        else each.offset
+        for tp, each in results.items()
+    }

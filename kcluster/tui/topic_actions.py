@@ -1,4 +1,4 @@
-"""The actions of the pages Topics and Records, with their forms and questions.
+"""The actions of the pages Topics and Records, with their forms and confirmations.
 
 They use the same client as the commands. Each is shown as the command line that does the same.
 """
@@ -11,11 +11,10 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from kcluster.client import trimming
 from kcluster.client.admin import Admin
 from kcluster.client.positions import position
 from kcluster.client.producer import Producer
-from kcluster.client.trimming import REASONS, first_kept
-from kcluster.client_core.operations import delete_records
 from kcluster.client_core.places import Place
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
@@ -197,7 +196,7 @@ def trim(host: Host, topic: TopicFigures) -> None:
 
         def look_up() -> dict[TopicPartition, int]:
             with host.view.admin(TIMEOUT_MS) as admin:
-                return first_kept(admin, wanted, kept)
+                return trimming.offsets_at(admin, wanted, kept)
 
         name = f"{topic.name}-{index}" if index else topic.name
         host.work(look_up, lambda found: _ask_to_trim(host, topic, name, before, found))
@@ -213,11 +212,9 @@ def _ask_to_trim(
     host: Host, topic: TopicFigures, name: str, before: str, kept: Mapping[TopicPartition, int]
 ) -> None:
     def act(admin: Admin) -> None:
-        answers = admin.do(delete_records(kept, TIMEOUT_MS), TIMEOUT_MS + 10_000)
-        for tp, answer in answers.items():
-            if isinstance(answer, ApiError):
-                why = REASONS.get(answer.code, answer.code.name)
-                raise UsageError(f"{tp} was not trimmed: {why}", "", "")
+        for tp, result in trimming.trim(admin, kept, TIMEOUT_MS).items():
+            if isinstance(result, ApiError):
+                raise UsageError(f"{tp} was not trimmed: {result}")
 
     count = 0
     for each in topic.partitions:
