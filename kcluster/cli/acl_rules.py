@@ -6,7 +6,7 @@ import ipaddress
 import itertools
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -33,7 +33,7 @@ CONSUMER: Final = (
     "kcluster acl add --allow-principal User:alice --consumer --topic orders --group billing"
 )
 
-NO_HOST: Final[list[str | None]] = [None]
+Host = TypeVar("Host", bound=str | None)
 
 
 class Chosen(msgspec.Struct):
@@ -68,17 +68,17 @@ class Chosen(msgspec.Struct):
         """The operations. Several can be in one text, separated by commas."""
         return [operation_of(each) for text in self.operations for each in text.split(",")]
 
-    @property
-    def parties(self) -> list[tuple[str, str, Permission]]:
-        """(principal, host, permission)"""
+    def parties(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
+        """Each principal with a host and a permission. `any_host` is used if no host is named."""
         sides = (
             (self.allowed, self.allowed_hosts, Permission.ALLOW),
             (self.denied, self.denied_hosts, Permission.DENY),
         )
+        unnamed: list[str | Host] = [any_host]
         return [
-            (principal(name), host.strip(), permission)
+            (principal(name), host, permission)
             for names, hosts, permission in sides
-            for name, host in itertools.product(names, hosts or [EVERYTHING])
+            for name, host in itertools.product(names, [*map(str.strip, hosts)] or unnamed)
         ]
 
 
@@ -137,21 +137,20 @@ def _product(
     resources: Iterable[tuple[Resource, Pattern, str]],
     operations: Iterable[Operation],
 ) -> list[Acl]:
-    if not chosen.parties:
-        raise _problem(
-            "nobody is named to allow or deny it to",
-            "--allow-principal or --deny-principal is required",
-        )
-    _check_that_it_applies(chosen)
+    parties = chosen.parties(EVERYTHING)
+    if not parties:
+        why = "--allow-principal or --deny-principal is required"
+        raise _problem("nobody is named to allow or deny it to", why)
+    _check_topics_and_hosts(chosen)
     return [
         Acl(*resource, who, host, operation, permission)
         for resource, (who, host, permission), operation in itertools.product(
-            resources, chosen.parties, operations
+            resources, parties, operations
         )
     ]
 
 
-def _check_that_it_applies(chosen: Chosen) -> None:
+def _check_topics_and_hosts(chosen: Chosen) -> None:
     """Refuse topics and hosts that no request can have."""
     for name in chosen.topics:
         is_prefix = chosen.pattern == Pattern.PREFIXED
@@ -197,15 +196,7 @@ def host_warnings(rules: Iterable[Acl]) -> list[str]:
 def filters(chosen: Chosen) -> list[AclFilter]:
     """Filters for the ACLs that the options describe. What is not given may have any value."""
     resources: list[tuple[Resource, Pattern, str | None]] = [*chosen.resources]
-    sides = (
-        (chosen.allowed, chosen.allowed_hosts, Permission.ALLOW),
-        (chosen.denied, chosen.denied_hosts, Permission.DENY),
-    )
-    parties: list[tuple[str | None, str | None, Permission]] = [
-        (principal(name), host, permission)
-        for names, hosts, permission in sides
-        for name, host in itertools.product(names, [*map(str.strip, hosts)] or NO_HOST)
-    ]
+    parties: list[tuple[str | None, str | None, Permission]] = [*chosen.parties(None)]
     return [
         AclFilter(*resource, who, host, operation, permission)
         for resource, (who, host, permission), operation in itertools.product(

@@ -10,7 +10,15 @@ import typer
 
 from kcluster.cli import login, output, records
 from kcluster.cli.configs import alter_configs, corrected, print_configs
-from kcluster.cli.kafka import admin_of, groups_of, note_deleted, ranges, refusing, where
+from kcluster.cli.kafka import (
+    admin_of,
+    as_objects,
+    groups_of,
+    note_deleted,
+    ranges,
+    refusing,
+    where,
+)
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -53,9 +61,9 @@ def _described(
     admin: Admin, names: Sequence[str], at: str, *, with_offsets: bool = True
 ) -> list[Group]:
     found = admin.describe_groups(names, with_offsets=with_offsets)
-    missing = set(names) - {group.group for group in found}
+    existing = {group.group for group in found}
     for name in names:
-        if name in missing:
+        if name not in existing:
             raise _no_group(name, at)
     return found
 
@@ -200,18 +208,8 @@ def members(
         raise UsageError(_unknown_members(group), "no request that it knows describes them", hint)
     if output_format is Format.JSON:
         members = [
-            {
-                "member": each.member,
-                "instance_id": each.instance_id,
-                "client_id": each.client_id,
-                "host": each.host,
-                "partitions": [
-                    {"topic": tp.topic, "partition": tp.partition} for tp in each.partitions
-                ],
-                "epoch": each.epoch,
-                "target": [{"topic": tp.topic, "partition": tp.partition} for tp in each.target],
-                "protocol": each.protocol,
-            }
+            msgspec.structs.asdict(each)
+            | {"partitions": as_objects(each.partitions), "target": as_objects(each.target)}
             for each in group.members
         ]
         output.json({"schema": SCHEMA, "group": name, "state": group.state, "members": members})
@@ -308,33 +306,24 @@ def reset(
             naming("group reset", name, " --to earliest --dry-run"),
         )  # fmt: skip
     target = records.position(to, "--to start") if to is not None else shift or 0
+    at = where(cluster, bootstrap)
     with groups_of(cluster, bootstrap) as admin:
-        found = admin.describe_groups([name])
-        group = found[0] if found else None
-        if group is None and not topic:
-            raise _no_group(name, where(cluster, bootstrap))
-        if group is not None:
+        committed = {}
+        for group in admin.describe_groups([name]) if topic else _described(admin, [name], at):
             if share and group.type != SHARE:
-                raise InvalidInput(
-                    f"group {name} is not a share group",
-                    f"its type is {group.type}; leave out --share, or choose another name",
-                    f"kcluster group ls{where(cluster, bootstrap)}",
-                )  # fmt: skip
+                why = f"its type is {group.type}; leave out --share, or choose another name"
+                hint = f"kcluster group ls{at}"
+                raise InvalidInput(f"group {name} is not a share group", why, hint)
             share = group.type == SHARE
-            refuse_active(group, naming("group members", name, where(cluster, bootstrap)))
-        committed = (
-            {TopicPartition(p.topic, p.partition): p.committed for p in group.partitions}
-            if group is not None
-            else {}
-        )
-        wanted = _wanted(admin, topic, where(cluster, bootstrap)) if topic else sorted(committed)
+            refuse_active(group, naming("group members", name, at))
+            committed = {
+                TopicPartition(p.topic, p.partition): p.committed for p in group.partitions
+            }
+        wanted = _wanted(admin, topic, at) if topic else sorted(committed)
         plan = new_offsets(admin, wanted, committed, target)
         if plan and not dry_run:
             admin.commit(name, plan, share=share)
-    rows = [
-        {"topic": tp.topic, "partition": tp.partition, "before": committed.get(tp),
-         "after": plan.get(tp)} for tp in wanted
-    ]  # fmt: skip
+    rows = [{**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in wanted]
     if output_format is Format.JSON:
         output.json({"schema": SCHEMA, "group": name, "dry_run": dry_run, "partitions": rows})
         return
@@ -368,9 +357,9 @@ def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]
                 )  # fmt: skip
             tp = TopicPartition(name, int(index))
             if tp not in there:
-                message = f"topic {name} has partitions 0 to {len(there) - 1}"
-                code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                raise records.refusal(code, message, name, at)
+                what = f"topic {name} has partitions 0 to {len(there) - 1}"
+                why = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
+                raise NotFound(what, why, f"kcluster topic describe {name}{at}")
             wanted.add(tp)
     return sorted(wanted)
 
@@ -397,17 +386,14 @@ def delete(
         for name in deleted:
             output.tick(f"group {name} deleted")
         for name, error in errors.items():
-            if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
-                if not if_exists:
-                    raise _no_group(name, where(cluster, bootstrap))
-                output.note(f"there is no group {name}")
-                continue
-            if error.code is not ErrorCode.NON_EMPTY_GROUP:
+            if error.code is ErrorCode.NON_EMPTY_GROUP:
+                hint = naming("group members", name, where(cluster, bootstrap))
+                why = "it has members; stop them first"
+                raise UsageError(f"group {name} was not deleted", why, hint)
+            if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise error
-            raise UsageError(
-                f"group {name} was not deleted",
-                "it has members; stop them first",
-                naming("group members", name, where(cluster, bootstrap)),
-            )
+            if not if_exists:
+                raise _no_group(name, where(cluster, bootstrap))
+            output.note(f"there is no group {name}")
     if output_format is Format.JSON:
         output.json({"schema": SCHEMA, "deleted": deleted})

@@ -42,11 +42,9 @@ def admin_of(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
         try:
             yield admin
         except ApiError as error:
-            raise UsageError(
-                str(error),
-                "" if str(error) == error.code.name else error.code.name,
-                f"kcluster topic ls{where(cluster, bootstrap)}",
-            ) from None
+            why = "" if str(error) == error.code.name else error.code.name
+            hint = f"kcluster topic ls{where(cluster, bootstrap)}"
+            raise UsageError(str(error), why, hint) from None
 
 
 def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
@@ -115,6 +113,11 @@ def ranges(partitions: Sequence[TopicPartition]) -> str:
         parts = (f"{first}" if first == last else f"{first}-{last}" for first, last in runs)
         texts.append(f"{topic} {','.join(parts)}")
     return "; ".join(texts)
+
+
+def as_objects(partitions: Iterable[TopicPartition]) -> list[dict[str, object]]:
+    """Partitions for JSON output, each with the fields `topic` and `partition`."""
+    return [tp._asdict() for tp in partitions]
 
 
 def note_deleted(counts: Mapping[TopicPartition, int]) -> None:

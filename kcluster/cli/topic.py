@@ -28,7 +28,7 @@ from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
 from kcluster.command_hints import naming
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.model import TopicPartition, counted
+from kcluster.model import NO_LEADER, TopicPartition, counted
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
                   no_args_is_help=True)  # fmt: skip
@@ -161,12 +161,11 @@ def ls(
     ]
     if output_format is Format.JSON:
         output.json({"schema": 1, "topics": rows})
-        return
-    if not rows:
+    elif rows:
+        columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE"]
+        output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
+    else:
         output.note("no topics; create one with kcluster topic create NAME")
-        return
-    columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE"]
-    output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
 
 
 @app.command()
@@ -240,28 +239,22 @@ def _with_ends(admin: Admin, topic: Topic) -> _Described:
     """Partitions of a topic of any Kafka cluster. A partition without a leader has no offsets."""
     led = [TopicPartition(topic.name, p.index) for p in topic.partitions if p.leader >= 0]
     starts, ends = admin.offsets(led, EARLIEST), admin.offsets(led, LATEST)
-    values, rows = [], []
+    values = []
     for each in topic.partitions:
         tp = TopicPartition(topic.name, each.index)
-        start = starts[tp].offset if tp in starts else None
-        end = ends[tp].offset if tp in ends else None
         values.append(
             {
-                "topic": topic.name,
-                "partition": each.index,
+                **tp._asdict(),
                 "leader": each.leader,
                 "leader_epoch": each.leader_epoch,
                 "replicas": each.replicas,
                 "isr": each.isr,
-                "log_start_offset": start,
-                "high_watermark": end,
+                "log_start_offset": starts[tp].offset if tp in starts else None,
+                "high_watermark": ends[tp].offset if tp in ends else None,
             }
         )
-        rows.append(
-            [each.index, each.leader if each.leader >= 0 else None, each.leader_epoch,
-             each.replicas, each.isr, start, end]
-        )  # fmt: skip
-    return _Described(values, rows)
+    shown = [row | {"leader": None} if row["leader"] == NO_LEADER else row for row in values]
+    return _Described(values, [list(row.values())[1:] for row in shown])
 
 
 def _configs(admin: Admin, name: str, at: str) -> list[Config]:
@@ -325,7 +318,7 @@ def alter(
     with admin_of(cluster, bootstrap) as admin, unless_missing(name, is_wanted=if_exists):
         if partitions is not None:
             what = f"no partitions were added to topic {name}"
-            with refusing(what, lambda error: _look_at(name, at, error), admin, name):
+            with refusing(what, lambda error: _hint_for(name, at, error), admin, name):
                 admin.add_partitions(name, partitions)
         if pairs or delete_config:
             _alter_configs(admin, name, pairs, delete_config or [], at)
@@ -337,7 +330,7 @@ def _alter_configs(
 ) -> None:
     def hint(error: ApiError) -> str:
         if error.code is not ErrorCode.INVALID_CONFIG:
-            return _look_at(name, at, error)
+            return _hint_for(name, at, error)
         options = corrected("topic", pairs, removed, error) or " -o wide"
         return naming("topic config", name, f"{options}{at}")
 
@@ -346,7 +339,7 @@ def _alter_configs(
     note_topic_settings(pairs)
 
 
-def _look_at(name: str, at: str, error: ApiError) -> str:
+def _hint_for(name: str, at: str, error: ApiError) -> str:
     """The command that shows the topic, or all topics if the error says that it does not exist."""
     if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
         return f"kcluster topic ls{at}"

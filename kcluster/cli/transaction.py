@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from typing import Any
 
 import typer
+from msgspec.structs import asdict
 
 from kcluster.cli import output, records
-from kcluster.cli.kafka import find_partitions, groups_of, ranges, similar, where
+from kcluster.cli.kafka import as_objects, find_partitions, groups_of, ranges, similar, where
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -54,13 +55,9 @@ def ls(
         hanging = [each for each in admin.open_transactions() if each.transaction is None]
     now_ms = _now_ms()
     if output_format is Format.JSON:
-        output.json(
-            {
-                "schema": SCHEMA,
-                "transactions": [_row(each, now_ms) for each in found],
-                "hanging": [_open_row(each) for each in hanging],
-            }
-        )
+        listed = [_row(each, now_ms) for each in found]
+        in_logs = list(map(_open_row, hanging))
+        output.json({"schema": SCHEMA, "transactions": listed, "hanging": in_logs})
         return
     if not found and not hanging:
         output.note("no transactional ids; a producer with a transactional.id makes one")
@@ -112,22 +109,17 @@ def describe(
         ends = {tp: each.offset for tp, each in admin.offsets(list(held)).items()}
     now_ms = _now_ms()
     if output_format is Format.JSON:
-        output.json(
+        logs = [
             {
-                "schema": SCHEMA,
-                "transactions": [_row(each, now_ms) for each in found],
-                "partitions": [
-                    {
-                        "topic": tp.topic,
-                        "partition": tp.partition,
-                        "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
-                        "high_watermark": ends[tp],
-                        "open": [_open_row(each) for each in transactions],
-                    }
-                    for tp, transactions in held.items()
-                ],
+                **tp._asdict(),
+                "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
+                "high_watermark": ends[tp],
+                "open": [_open_row(each) for each in transactions],
             }
-        )
+            for tp, transactions in held.items()
+        ]
+        listed = [_row(each, now_ms) for each in found]
+        output.json({"schema": SCHEMA, "transactions": listed, "partitions": logs})
         return
     for transaction in found:
         output.data(_headline(transaction, now_ms))
@@ -151,17 +143,13 @@ def describe(
 
 def _row(transaction: Transaction, now_ms: int) -> dict[str, Any]:
     started_ms = transaction.started_ms
-    return {
-        **{name: getattr(transaction, name) for name in transaction.__struct_fields__},
-        "open_ms": None if started_ms is None else max(0, now_ms - started_ms),
-        "partitions": [
-            {"topic": tp.topic, "partition": tp.partition} for tp in transaction.partitions
-        ],
-    }
+    open_ms = None if started_ms is None else max(0, now_ms - started_ms)
+    partitions = as_objects(transaction.partitions)
+    return asdict(transaction) | {"open_ms": open_ms, "partitions": partitions}
 
 
 def _open_row(each: OpenTransaction) -> dict[str, Any]:
-    row = {name: getattr(each, name) for name in each.__struct_fields__}
+    row = asdict(each)
     transaction = row.pop("transaction")
     return {**row, "transactional_id": transaction.transactional_id if transaction else None}
 

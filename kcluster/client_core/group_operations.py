@@ -339,7 +339,7 @@ def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operati
             try:
                 by_group[name] = yield from committed(name)
             except ApiError as error:
-                # Kafka answers so for a type of group that has no committed offsets.
+                # Kafka responds so for a type of group that has no committed offsets.
                 if group.are_members_known or error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                     raise
                 by_group[name] = {}

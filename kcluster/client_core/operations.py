@@ -99,8 +99,8 @@ def settled(broker: int, request: Message, timeout_ms: int | None = None) -> Ope
 def ordered(request: Message, timeout_ms: int = ORDER_MS) -> Operation[Any]:
     """Send a request that only the controller can handle, as `settled` does.
 
-    Most brokers forward such a request. One that answers NOT_CONTROLLER does not; the request then
-    goes to the controller that Metadata names."""
+    Most brokers forward such a request. One that responds with NOT_CONTROLLER does not; the request
+    then goes to the controller that Metadata names."""
     return settled(ANY, request, timeout_ms + 5_000)
 
 

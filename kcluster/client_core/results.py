@@ -97,7 +97,7 @@ class Offset(msgspec.Struct, frozen=True):
     timestamp: int
     """Timestamp of the record in ms; -1 for the start or end of the log."""
     leader: int
-    """Id of the broker that answered."""
+    """Id of the broker that responded."""
 
 
 class Election(msgspec.Struct, frozen=True):

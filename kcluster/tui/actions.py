@@ -102,17 +102,10 @@ def isolate(view: View, id: int) -> Action:
 def heal(view: View, number: int | None = None) -> Action:
     """End one fault, or all."""
     if number is None:
-        return Action(
-            _line(view, "heal"),
-            -1,
-            "ending all faults",
-            "no fault is active",
-            _send(view, c.Heal()),
-        )
-    return Action(
-        _line(view, f"heal {number}"), -1, f"ending fault {number}", f"fault {number} has ended",
-        _send(view, c.Heal([number])),
-    )  # fmt: skip
+        doing, done = "ending all faults", "no fault is active"
+        return Action(_line(view, "heal"), -1, doing, done, _send(view, c.Heal()))
+    doing, done = f"ending fault {number}", f"fault {number} has ended"
+    return Action(_line(view, f"heal {number}"), -1, doing, done, _send(view, c.Heal([number])))
 
 
 def end_outage(view: View, outage: Outage) -> Action:

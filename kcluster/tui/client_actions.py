@@ -13,7 +13,7 @@ from kcluster.tui.view import View
 
 def command_line(view: View, command: str, arguments: Sequence[str], *, after: str = "") -> str:
     """`command` are the words of the command, and `after` follows its arguments unquoted."""
-    # For an external cluster, `typed` repeats the options with which the screen was started.
+    # For an external cluster, `typed` repeats the options with which the TUI was started.
     suffix = "" if view.is_external or view.name == DEFAULT_CLUSTER else f" -c {view.name}"
     # Only the command itself is adapted: what users have typed may contain "kcluster", too.
     words = typed(f"kcluster {command}{suffix}").removesuffix(suffix)

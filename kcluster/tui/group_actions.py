@@ -1,4 +1,4 @@
-"""The actions of the pages about consumer groups, with their menus and questions.
+"""The actions of the pages about consumer groups, with their menus and confirmations.
 
 Each is shown as the command line that does the same.
 """
@@ -26,7 +26,7 @@ from kcluster.tui.lines import clean
 from kcluster.tui.page import Host
 
 PARTITIONS_SHOWN: Final = 8
-"""How many partitions a question lists."""
+"""How many partitions a confirmation lists."""
 
 MEMBERS_SHOWN: Final = 5
 """How many members are named when they have to stop first."""
@@ -252,7 +252,7 @@ def _start(
 def end_member(
     host: Host, members: StartedMembers, group: WatchedGroup, chosen: GroupMember | None
 ) -> None:
-    """Ask how to end the chosen member, or else the newest one that this screen has started."""
+    """Ask how to end the chosen member, or else the newest one that this TUI has started."""
     member = members.find(chosen) if chosen is not None else None
     if member is None:
         started = members.of(group.name)
