@@ -14,7 +14,6 @@ from kcluster import Cluster
 from kcluster.cli import pasted_settings
 from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.supervisor_client.client_settings import ClientSettings
-from kcluster.supervisor_client.credentials import password_changes
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.live
@@ -105,8 +104,7 @@ def test_a_reset_brings_back_users_rights_and_certificates(cluster: Cluster) -> 
     cluster.add_user("alice")
     cluster.allow("alice", "read", topic="orders")
     old = cluster.client_settings()
-    for request in password_changes("admin", "another"):
-        cluster.own_admin.ask(request)
+    cluster.own_admin.upsert_user_scram_credentials("admin", "another")
     cluster.show_certificate("wrong-host")
     cluster.reset()
     image = cluster.image()

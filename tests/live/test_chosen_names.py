@@ -15,7 +15,6 @@ from kcluster.cli import changes
 from kcluster.client import Admin, Producer, ShareConsumer
 from kcluster.model import TopicPartition
 from kcluster.observe.held_back_texts import held_back_texts
-from kcluster.supervisor_client.credentials import password_changes
 from tests.commands import kcluster
 from tests.live.conftest import HEALTHY_S, LiveCluster
 
@@ -86,8 +85,7 @@ def named(live_home: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
             producer.send(TP.topic, b"b")
             producer.flush()
             admin.commit(NAME, {TP: 0}, metadata={TP: NAME})
-            for request in password_changes(NAME, "secret"):
-                admin.ask(request)
+            admin.upsert_user_scram_credentials(NAME, "secret")
             sharing.release(next(iter(sharing)))
             sharing.commit()
             settings = dict.fromkeys(("group.id", "client.id", "client.rack"), NAME)
