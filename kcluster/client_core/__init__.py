@@ -16,6 +16,8 @@ time, sends their requests and gives them the responses.
     consumer        fetches of assigned partitions. `assigned_partition` has their positions,
                     `fetch_buffer` the records that were not returned yet, `places` what users see.
                     `topic_pattern` finds the topics that match a pattern
+    batch_reader    operations that read record batches. It shares `fetch_requests` and
+                    `list_offsets` with the consumer
     group_consumer  a consumer whose partitions are assigned by its group; `offsets` commits
     membership      joining a group and staying in it, with the classic protocol, in which
                     `group_leader` and `assignors` assign the partitions;

@@ -28,30 +28,35 @@ import re
 from collections.abc import Callable, Iterable, KeysView, Mapping
 from typing import Final
 
-from kcluster.client_core.aborted_batches import AbortedBatches
 from kcluster.client_core.assigned_partition import AssignedPartition, ReadEpochs
-from kcluster.client_core.consumer_settings import ConsumerSettings
+from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_number
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
 from kcluster.client_core.fetch_buffer import FetchBuffer
-from kcluster.client_core.fetch_requests import fetch_request, list_offsets_request
-from kcluster.client_core.fetched_batch import (
-    OLD_FORMAT,
-    OLD_FORMAT_TEXT,
-    FetchedBatch,
-    readable_batches,
+from kcluster.client_core.fetch_requests import (
+    FETCH_VERSION,
+    FetchPosition,
+    batches_in,
+    fetch_request,
 )
+from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
+from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
 from kcluster.client_core.places import Consumed, From, Place, Progress
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
-from kcluster.wire.records import Record, check_crc
+from kcluster.wire.records import Record
 
-__all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
-
-FETCH_VERSION: Final = 12
-LIST_OFFSETS_VERSION: Final = 7
+__all__ = [
+    "FETCH_VERSION",
+    "LIST_OFFSETS_VERSION",
+    "Consumed",
+    "ConsumerCore",
+    "ConsumerSettings",
+    "From",
+    "Place",
+]
 
 REST_MS: Final = 100
 """The longest pause between Fetch requests that do not wait at the broker and find no records."""
@@ -82,7 +87,7 @@ class ConsumerCore:
         """Brokers with a Fetch in flight."""
         self._rests_until_ms: dict[int, int] = {}
         """When each broker can get the next Fetch that does not wait."""
-        self._look_at_ms: int | None = None
+        self._pump_at_ms: int | None = None
         """When `pump` has to go through all partitions; 0 for at once. None: only after a response
         or a call of the owner."""
         self._descriptions = 0
@@ -97,7 +102,7 @@ class ConsumerCore:
         self._wanted[topic] = (partitions, start)
         self.exchange.follow(topic, now_ms)
         self._resolve(topic, now_ms)
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
 
     def assign_matching(self, pattern: re.Pattern[str], start: From, now_ms: int) -> None:
         """Read all topics that match, beginning at `start`. Topics that are created later are read
@@ -131,7 +136,7 @@ class ConsumerCore:
         assert tp not in self._partitions, tp
         self.exchange.follow(tp.topic, now_ms)
         state = self._partitions[tp] = AssignedPartition(tp, start, start_epoch)
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
         return state.epochs
 
     def remove(self, partitions: Iterable[TopicPartition]) -> None:
@@ -144,7 +149,7 @@ class ConsumerCore:
             self.buffer.last_taken.pop(tp, None)
             self.exchange.waits.end(tp)
         self.problems = [problem for problem in self.problems if problem[0] not in removed]
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
 
     def _states(self, partitions: Iterable[TopicPartition]) -> list[AssignedPartition]:
         """Those of these partitions that are assigned."""
@@ -174,7 +179,7 @@ class ConsumerCore:
         state.epochs.forget_from(0)
         state.generation += 1
         state.is_asking = state.is_unreadable = False
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
 
     def set_paused(self, partitions: Iterable[TopicPartition], *, is_paused: bool) -> None:
         """Records of paused partitions are neither fetched nor returned. Partitions that are not
@@ -182,7 +187,7 @@ class ConsumerCore:
         for state in self._states(partitions):
             state.is_paused = is_paused
             self.buffer.update(state)
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
 
     def withhold(self, partitions: list[TopicPartition]) -> None:
         """Return no more records of these partitions, which are going to be removed. This is
@@ -190,7 +195,7 @@ class ConsumerCore:
         for state in self._states(partitions):
             state.is_withheld = True
             self.buffer.update(state)
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
 
     @property
     def paused(self) -> set[TopicPartition]:
@@ -206,9 +211,9 @@ class ConsumerCore:
             state, why = buffer.damaged.pop(0)
             message = f"{state.tp}: the records from offset {state.position} on are damaged: {why}"
             self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
-            self._look_at_ms = 0
+            self._pump_at_ms = 0
         if buffer.has_made_room:
-            buffer.has_made_room, self._look_at_ms = False, 0
+            buffer.has_made_room, self._pump_at_ms = False, 0
         return taken
 
     def give_back(self, taken: list[Consumed]) -> dict[TopicPartition, int]:
@@ -268,7 +273,7 @@ class ConsumerCore:
         )
 
     def next_deadline(self) -> int | None:
-        deadlines = (self._look_at_ms, self.exchange.next_deadline())
+        deadlines = (self._pump_at_ms, self.exchange.next_deadline())
         return min((each for each in deadlines if each is not None), default=None)
 
     def tick(self, now_ms: int) -> None:
@@ -279,7 +284,7 @@ class ConsumerCore:
 
     def pump(self, now_ms: int) -> None:
         """Send the requests that are due."""
-        is_due = self._look_at_ms is not None and now_ms >= self._look_at_ms
+        is_due = self._pump_at_ms is not None and now_ms >= self._pump_at_ms
         if not is_due and self._descriptions == self.exchange.descriptions:
             return
         self._descriptions = self.exchange.descriptions
@@ -298,7 +303,7 @@ class ConsumerCore:
                 incomplete.add(leader)
                 continue
             if leader == NO_LEADER and now_ms >= state.waits_until_ms:
-                self._put_off(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
+                self._retry_later(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
             if leader == NO_LEADER or now_ms < state.waits_until_ms:
                 waiting_until_ms.add(state.waits_until_ms)
                 incomplete.add(leader)
@@ -311,7 +316,7 @@ class ConsumerCore:
             if now_ms < (until_ms := self._rests_until_ms.get(leader, now_ms)):
                 waiting_until_ms.add(until_ms)
                 del wanted[leader]
-        self._look_at_ms = min(waiting_until_ms, default=None)
+        self._pump_at_ms = min(waiting_until_ms, default=None)
         for leader, states in unplaced.items():
             self._look_up(leader, states, now_ms)
         if wanted and self.buffer.is_full:
@@ -325,7 +330,7 @@ class ConsumerCore:
             self._fetch(leader, states, wait_ms, now_ms)
 
     def _pump_now(self, now_ms: int) -> None:
-        self._look_at_ms = 0
+        self._pump_at_ms = 0
         self.pump(now_ms)
 
     def _resolve(self, topic: str, now_ms: int) -> None:
@@ -362,7 +367,7 @@ class ConsumerCore:
                     if tp not in self._partitions:
                         self._partitions[tp] = AssignedPartition(tp, From(Place.START))
 
-    def _put_off(
+    def _retry_later(
         self, state: AssignedPartition, now_ms: int, code: ErrorCode = ErrorCode.NONE
     ) -> None:
         self.exchange.waits.note(state.tp, now_ms, code)
@@ -401,7 +406,7 @@ class ConsumerCore:
             # On the same connection, the response would wait behind that of the Fetch.
             second_connection(leader) if leader in self._fetching else leader,
             list(timestamps),
-            list_offsets_request(timestamps, self.settings),
+            list_offsets_request(timestamps, isolation_number(self.settings.isolation_level)),
             LIST_OFFSETS_VERSION,
             done,
             now_ms=now_ms,
@@ -415,11 +420,11 @@ class ConsumerCore:
         now_ms: int,
     ) -> None:
         if answer is None:
-            self._put_off(state, now_ms)
+            self._retry_later(state, now_ms)
             return
         code = ErrorCode(answer.error_code)
         if code in ASK_AGAIN:
-            self._put_off(state, now_ms, code)
+            self._retry_later(state, now_ms, code)
             return
         if code:
             self._give_up(state, ApiError(code, f"{state.tp}: {code.name}"))
@@ -452,11 +457,25 @@ class ConsumerCore:
                 self._rests_until_ms[leader] = now_ms + min(REST_MS, self.settings.max_wait_ms)
             self._pump_now(now_ms)
 
-        max_bytes = self.buffer.fetch_bytes(len(self.exchange.brokers))
+        # The partitions that the broker has passed over most often come first (KIP-74).
+        positions = [
+            FetchPosition(
+                state.tp, state.position, state.last_epoch, self.exchange.leader_epoch(state.tp)
+            )
+            for state in sorted(states, key=lambda state: -state.passed_over)
+        ]
+        request = fetch_request(
+            positions,
+            isolation_number(self.settings.isolation_level),
+            wait_ms,
+            self.settings.min_bytes,
+            self.buffer.fetch_bytes(len(self.exchange.brokers)),
+            self.settings.partition_max_bytes,
+        )
         self.exchange.ask_leader(
             leader,
             list(asked),
-            fetch_request(states, max_bytes, wait_ms, self.exchange, self.settings),
+            request,
             FETCH_VERSION,
             done,
             now_ms=now_ms,
@@ -473,7 +492,7 @@ class ConsumerCore:
         if response is None or response.error_code:
             for state, generation, _ in asked.values():
                 if generation == state.generation:
-                    self._put_off(state, now_ms)
+                    self._retry_later(state, now_ms)
             return
         for topic in response.responses:
             for data in topic.partitions:
@@ -484,9 +503,9 @@ class ConsumerCore:
                 # Ignore the response if the position has changed since the request.
                 if (state.generation, state.position) != (generation, position):
                     continue
-                self._take_in(state, data, now_ms)
+                self._handle_partition(state, data, now_ms)
 
-    def _take_in(self, state: AssignedPartition, data: PartitionData, now_ms: int) -> None:
+    def _handle_partition(self, state: AssignedPartition, data: PartitionData, now_ms: int) -> None:
         code = ErrorCode(data.error_code)
         if code == ErrorCode.OFFSET_OUT_OF_RANGE:
             # The record at the position was deleted by retention, or the log was truncated. Look up
@@ -497,7 +516,7 @@ class ConsumerCore:
             leader = data.current_leader
             is_new = self.exchange.learn_leader(state.tp, leader.leader_id, leader.leader_epoch)
             if not (code in NOT_THE_LEADER and is_new):
-                self._put_off(state, now_ms, code)
+                self._retry_later(state, now_ms, code)
         elif code:
             self._give_up(state, ApiError(code, f"{state.tp}: {code.name}"))
         elif data.diverging_epoch.end_offset >= 0:
@@ -510,24 +529,20 @@ class ConsumerCore:
                 self.exchange.waits.end(state.tp)
             if data.records:
                 state.passed_over = 0
-                listed = data.aborted_transactions
-                self._read(state, data.records, AbortedBatches(listed) if listed else None)
+                self._read(state, data)
             elif data.high_watermark > state.position:
                 state.passed_over += 1
 
-    def _read(
-        self, state: AssignedPartition, buffer: memoryview, aborted: AbortedBatches | None
-    ) -> None:
-        found, code = readable_batches(buffer)
-        for position, header in found:
-            if not check_crc(buffer, position, header.size):
+    def _read(self, state: AssignedPartition, data: PartitionData) -> None:
+        batches, code = batches_in(data)
+        for batch in batches:
+            header = batch.header
+            if not batch.is_intact:
                 message = f"{state.tp}: the batch at offset {header.base_offset} is damaged"
                 self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
                 return
-            is_aborted = aborted is not None and aborted.has(header)
-            if header.record_count and not (is_aborted or header.is_control):
-                batch = buffer[position : position + header.size]
-                fetched = FetchedBatch(batch, header, state.position, self.buffer.search)
+            if batch.has_records:
+                fetched = FetchedBatch(batch.data, header, state.position, self.buffer.search)
                 self.buffer.add(state, fetched)
             # Compaction may have removed the last records of the batch, but `last_offset` stays.
             state.position = max(state.position, header.last_offset + 1)

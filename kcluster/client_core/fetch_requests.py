@@ -1,75 +1,106 @@
-"""Builds the requests of a consumer: Fetch and ListOffsets."""
+"""Builds Fetch requests, and finds the record batches in their responses."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from itertools import groupby
+from typing import Final, NamedTuple
 
-from kcluster.client_core.assigned_partition import AssignedPartition
-from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_number
-from kcluster.client_core.exchange import Exchange
-from kcluster.model import TopicPartition, by_topic
-from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
-from kcluster.wire.messages.list_offsets import (
-    ListOffsetsPartition,
-    ListOffsetsRequest,
-    ListOffsetsTopic,
-)
+import msgspec
+
+from kcluster.client_core.aborted_batches import AbortedBatches
+from kcluster.client_core.fetched_batch import readable_batches
+from kcluster.errors import ErrorCode
+from kcluster.model import ZERO_TOPIC_ID, TopicId, TopicPartition
+from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
+from kcluster.wire.records import BatchHeader, check_crc
+
+FETCH_VERSION: Final = 12
+"""The last version that names topics. Later ones have topic ids in their place (KIP-516)."""
+
+PARTITION_BYTES: Final = 1 << 20
+RESPONSE_BYTES: Final = 4 << 20
+"""The default limits for the records of one partition and of a whole response. A larger batch
+arrives whole when its partition is the first one with records (KIP-74)."""
+
+
+class FetchPosition(NamedTuple):
+    """The place in a partition from which a Fetch reads."""
+
+    tp: TopicPartition
+    offset: int
+    last_epoch: int = -1
+    """The leader epoch of the batch before `offset`. With it, the leader reports a log that has
+    diverged from what was read (KIP-595)."""
+    leader_epoch: int = -1
+    """The current leader epoch, if the broker should check it."""
+    topic_id: TopicId = ZERO_TOPIC_ID
+    """With an id, the Fetch cannot read from a topic that was deleted and created again."""
+
+
+class Batch(msgspec.Struct, frozen=True, gc=False):
+    """A record batch in a Fetch response."""
+
+    header: BatchHeader
+    data: memoryview
+    """The whole batch. The view keeps the response in memory."""
+    is_aborted: bool
+    """Whether its transaction was aborted. Only a Fetch with read_committed finds that out."""
+
+    @property
+    def is_intact(self) -> bool:
+        """Whether the CRC is correct. Each call computes it."""
+        return check_crc(self.data, 0, len(self.data))
+
+    @property
+    def has_records(self) -> bool:
+        """Whether a consumer gets records from it: it is not aborted, a marker or empty."""
+        return bool(self.header.record_count) and not (self.is_aborted or self.header.is_control)
 
 
 def fetch_request(
-    states: Iterable[AssignedPartition],
-    max_bytes: int,
-    wait_ms: int,
-    exchange: Exchange,
-    settings: ConsumerSettings,
+    positions: Iterable[FetchPosition],
+    isolation_level: int,
+    wait_ms: int = 0,
+    min_bytes: int = 1,
+    max_bytes: int = RESPONSE_BYTES,
+    partition_max_bytes: int = PARTITION_BYTES,
 ) -> FetchRequest:
-    """Asks for the records of these partitions, each from its position on.
-
-    A broker fills its response in the order of the request (KIP-74), so the partitions that it has
-    passed over most often come first. A topic can therefore be named more than once."""
-    in_turn = sorted(states, key=lambda state: -state.passed_over)
+    """Build a request for the records from these positions on. A broker fills its response in
+    their order (KIP-74), so the request keeps that order, and may name a topic more than once."""
+    topics = [
+        FetchTopic(
+            topic=topic,
+            topic_id=topic_id,
+            partitions=[
+                FetchPartition(
+                    partition=position.tp.partition,
+                    current_leader_epoch=position.leader_epoch,
+                    fetch_offset=position.offset,
+                    last_fetched_epoch=position.last_epoch,
+                    partition_max_bytes=partition_max_bytes,
+                )
+                for position in of_topic
+            ],
+        )
+        for (topic, topic_id), of_topic in groupby(positions, lambda at: (at.tp.topic, at.topic_id))
+    ]
     return FetchRequest(
         max_wait_ms=wait_ms,
-        min_bytes=settings.min_bytes,
+        min_bytes=min_bytes,
         max_bytes=max_bytes,
-        isolation_level=isolation_number(settings.isolation_level),
-        topics=[
-            FetchTopic(
-                topic=topic,
-                partitions=[
-                    FetchPartition(
-                        partition=state.tp.partition,
-                        current_leader_epoch=exchange.leader_epoch(state.tp),
-                        fetch_offset=state.position,
-                        last_fetched_epoch=state.last_epoch,
-                        partition_max_bytes=settings.partition_max_bytes,
-                    )
-                    for state in of_topic
-                ],
-            )
-            for topic, of_topic in groupby(in_turn, lambda state: state.tp.topic)
-        ],
+        isolation_level=isolation_level,
+        topics=topics,
     )
 
 
-def list_offsets_request(
-    timestamps: Mapping[TopicPartition, int], settings: ConsumerSettings
-) -> ListOffsetsRequest:
-    """Asks for the offsets that belong to timestamps, or to special ones such as LATEST."""
-    return ListOffsetsRequest(
-        replica_id=-1,
-        isolation_level=isolation_number(settings.isolation_level),
-        topics=[
-            ListOffsetsTopic(
-                name=topic,
-                partitions=[
-                    ListOffsetsPartition(
-                        partition_index=index, timestamp=timestamps[TopicPartition(topic, index)]
-                    )
-                    for index in indexes
-                ],
-            )
-            for topic, indexes in by_topic(timestamps).items()
-        ],
-    )
+def batches_in(data: PartitionData) -> tuple[list[Batch], ErrorCode]:
+    """Return the complete batches in one partition of a response, and why the bytes after them
+    cannot be read: OLD_FORMAT, CORRUPT_MESSAGE, or NONE if they are only cut short."""
+    records = memoryview(data.records or b"")
+    headers, code = readable_batches(records)
+    aborted = AbortedBatches(data.aborted_transactions) if data.aborted_transactions else None
+    return [
+        Batch(header, records[at : at + header.size], aborted is not None and aborted.has(header))
+        for at, header in headers
+    ], code

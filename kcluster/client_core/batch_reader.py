@@ -1,0 +1,211 @@
+"""Operations that read record batches as they are stored, without the buffers of a consumer.
+
+    fetch         makes one attempt for many partitions, with one request for each broker
+    BatchReader   reads one partition, repeats its requests, and follows the leader
+
+The exchange waits while a broker throttles the client (KIP-219), and `Negotiation` lowers the
+version for old brokers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from kcluster.client_core import operations as ops
+from kcluster.client_core.admin import Ask, Operation
+from kcluster.client_core.exchange import ASK_AGAIN
+from kcluster.client_core.fetch_requests import (
+    FETCH_VERSION,
+    Batch,
+    FetchPosition,
+    batches_in,
+    fetch_request,
+)
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
+from kcluster.wire.messages.fetch import FetchResponse, PartitionData
+
+__all__ = ["Batch", "BatchReader", "FetchPosition", "Fetched", "PartitionFetch", "fetch"]
+
+NO_REPLICA: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.REPLICA_NOT_AVAILABLE})
+"""With these errors, a broker says that it does not serve a replica to consumers."""
+
+
+class PartitionFetch(NamedTuple):
+    """What `fetch` reads of one partition."""
+
+    broker: int
+    """The leader, or a follower if the brokers let consumers read from one (KIP-392)."""
+    position: FetchPosition
+    is_committed: bool = False
+    """Whether the isolation level is read_committed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    """What a broker has returned for one partition."""
+
+    batches: Sequence[Batch] = ()
+    """The batches that end at or after the position, also markers and aborted ones. The first one
+    may begin before the position."""
+    error: ErrorCode = ErrorCode.NONE
+    """The error of the response or of the partition; NETWORK_EXCEPTION without a response."""
+    unreadable: ErrorCode = ErrorCode.NONE
+    """Why the bytes after `batches` cannot be read: OLD_FORMAT or CORRUPT_MESSAGE."""
+    last_stable_offset: int = -1
+    has_diverged: bool = False
+    """Whether the log lacks the batch that `FetchPosition.last_epoch` describes."""
+
+    @staticmethod
+    def of(data: PartitionData, offset: int) -> Fetched:
+        """Read one partition of the response to a Fetch from this offset."""
+        batches, unreadable = batches_in(data)
+        return Fetched(
+            [batch for batch in batches if batch.header.last_offset >= offset],
+            ErrorCode(data.error_code),
+            unreadable,
+            data.last_stable_offset,
+            data.diverging_epoch.end_offset >= 0,
+        )
+
+
+def fetch(
+    wanted: Sequence[PartitionFetch], timeout_ms: int | None = None
+) -> Operation[list[Fetched]]:
+    """Fetch once from different partitions, without waiting for new records. Returns a result for
+    each, in their order. A partition gets no batches when others fill the response (KIP-74)."""
+    requests: dict[tuple[int, bool], list[FetchPosition]] = {}
+    for broker, position, is_committed in wanted:
+        requests.setdefault((broker, is_committed), []).append(position)
+    responses = yield [
+        Ask(broker, fetch_request(positions, int(is_committed)), _version(positions), timeout_ms)
+        for (broker, is_committed), positions in requests.items()
+    ]
+    results: dict[TopicPartition, Fetched] = {}
+    for positions, response in zip(requests.values(), responses, strict=True):
+        results |= _results(positions, response)
+    return [results[each.position.tp] for each in wanted]
+
+
+def _version(positions: list[FetchPosition]) -> int:
+    has_ids = all(position.topic_id != ZERO_TOPIC_ID for position in positions)
+    return FETCH_VERSION + 1 if has_ids else FETCH_VERSION
+
+
+def _results(
+    positions: list[FetchPosition], response: FetchResponse | None
+) -> dict[TopicPartition, Fetched]:
+    parts = {
+        (topic.topic or topic.topic_id, data.partition_index): data
+        for topic in (response.responses if response else ())
+        for data in topic.partitions
+    }
+    code = ErrorCode(response.error_code if response else 0) or ErrorCode.NETWORK_EXCEPTION
+    results = {}
+    for at in positions:
+        data = parts.get(at.tp) or parts.get((at.topic_id, at.tp.partition))
+        results[at.tp] = Fetched.of(data, at.offset) if data else Fetched(error=code)
+    return results
+
+
+class BatchReader:
+    """Reads the batches of one partition from its leader, or from the broker `replica`.
+
+    A leader that has not answered after `request_ms` is looked up again."""
+
+    def __init__(
+        self,
+        *,
+        is_committed: bool = False,
+        replica: int | None = None,
+        request_ms: int | None = None,
+    ) -> None:
+        self._is_committed, self._replica, self._request_ms = is_committed, replica, request_ms
+        self.leader = NO_LEADER
+        """The leader, if it has answered the last Fetch."""
+        self.topic_id: TopicId | None = None
+        """The id that the topic had when the leader was looked up; None if it did not exist."""
+        self.end_offset = 0
+        """The end of the log when the leader was looked up."""
+
+    def read(self, position: FetchPosition, end_offset: int = 0) -> Operation[Fetched]:
+        """Return the next batches. While the leader stays the same, this takes one request. Below
+        `end_offset`, it waits until there is a batch; a follower gets the high watermark late.
+
+        The only errors in the result are those of a leader: UNKNOWN_TOPIC_OR_PARTITION for a topic
+        that does not exist, INCONSISTENT_TOPIC_ID for one with another id than `position` has, and
+        OFFSET_OUT_OF_RANGE. Other refusals raise ApiError; so does a timeout, with its reason."""
+        with ops.Reason() as reason:
+            while True:
+                if self._replica is None:
+                    fetched = yield from self._fetch_from_leader(position, reason)
+                else:
+                    fetched = yield from self._fetch_from_replica(position, self._replica, reason)
+                if fetched is None:
+                    continue
+                if fetched.batches or fetched.error or fetched.unreadable or fetched.has_diverged:
+                    return fetched
+                if position.offset >= end_offset:
+                    return fetched
+                why = f"{position.tp} has no records from offset {position.offset} on"
+                yield from reason.wait(ErrorCode.OFFSET_NOT_AVAILABLE, why)
+
+    def _fetch(self, broker: int, position: FetchPosition) -> Operation[Fetched]:
+        wanted = PartitionFetch(broker, position, self._is_committed)
+        return (yield from fetch([wanted], self._request_ms))[0]
+
+    def _fetch_from_replica(
+        self, position: FetchPosition, broker: int, reason: ops.Reason
+    ) -> Operation[Fetched | None]:
+        fetched = yield from self._fetch(broker, position)
+        if not (code := fetched.error):
+            return fetched
+        if code in NO_REPLICA or code not in ASK_AGAIN | {ErrorCode.OFFSET_OUT_OF_RANGE}:
+            ops.refuse(code)
+        yield from reason.wait(code)
+        yield from ops.described([])  # Over TCP, only Metadata has the address of a broker.
+        return None
+
+    def _fetch_from_leader(
+        self, position: FetchPosition, reason: ops.Reason
+    ) -> Operation[Fetched | None]:
+        if self.leader == NO_LEADER:
+            yield from self._find_leader(position.tp, reason)
+        if self.topic_id is None:
+            return Fetched(error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        if position.topic_id not in (ZERO_TOPIC_ID, self.topic_id):
+            return Fetched(error=ErrorCode.INCONSISTENT_TOPIC_ID)
+        # The leader is looked up again unless it answers, also after the operation's timeout.
+        leader, self.leader = self.leader, NO_LEADER
+        fetched = yield from self._fetch(leader, position)
+        if (code := fetched.error) in ASK_AGAIN:
+            if code not in (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER):
+                yield from reason.wait(code)
+            return None
+        if code is not ErrorCode.OFFSET_OUT_OF_RANGE:
+            ops.refuse(code)
+        if not (code or fetched.has_diverged):
+            self.leader = leader
+        return fetched
+
+    def _find_leader(self, tp: TopicPartition, reason: ops.Reason) -> Operation[None]:
+        isolation_level = "read_committed" if self._is_committed else "read_uncommitted"
+        while True:
+            [topic] = (yield from ops.described([tp.topic])).topics
+            if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                self.topic_id = None
+                return
+            if topic.error_code not in ASK_AGAIN:
+                ops.refuse(topic.error_code)
+            try:
+                # A new leader answers this only when it knows all that is committed (KIP-207).
+                end = (yield from ops.offsets([tp], ops.LATEST, isolation_level))[tp]
+            except ApiError as error:
+                if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    raise
+                yield from reason.wait(error.code)
+                continue
+            self.topic_id, self.leader, self.end_offset = topic.topic_id, end.leader, end.offset
+            return
