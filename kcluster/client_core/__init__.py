@@ -31,7 +31,8 @@ time, sends their requests and gives them the responses.
                     `transaction_operations`, `replica_operations` and `security_operations`;
                     see also `results`. `share_operations` has the
                     requests that only share groups need, and `group_types` those that describe
-                    each type of group
+                    each type of group. `side_by_side` runs several operations at once
+    shared_requests an admin core that joins the requests of many partitions (`partition_apis`)
 
 `kcluster.client` runs them over real connections, `kcluster.sim` in simulated clusters.
 """

@@ -7,17 +7,21 @@ An operation is a generator (see `operations.py`, `group_operations.py` and
 result. It repeats requests that fail for a reason that may be temporary, until the operation's
 deadline ends it with REQUEST_TIMED_OUT. Pauses for a quota put off the deadline, by at most
 `Patience.quota_ms` in all.
+
+An operation can also start others (`Start`) and wait for a `Future`; `side_by_side.py` builds on
+these two steps.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections import deque
+from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import ApiError, ErrorCode, KclusterError
 from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
@@ -30,7 +34,7 @@ another."""
 OPERATION_MS: Final = 30_000
 """Default timeout of an operation."""
 
-QUESTIONS: Final = (MetadataRequest, FindCoordinatorRequest)
+LOOKUPS: Final = (MetadataRequest, FindCoordinatorRequest)
 """The requests with which operations begin. They are also sent to another broker when the first one
 does not answer soon."""
 
@@ -66,24 +70,54 @@ class Pause:
     at once."""
 
 
-Step = Ask | Pause | list[Ask]
-Operation = Generator[Step, Any, T]
-"""`yield Ask(...)` returns the response, or None if there was none. `yield [Ask(...), ...]` returns
-a list of those. Both raise ApiError with UNSUPPORTED_VERSION when a broker lacks a request."""
+@dataclass(frozen=True, slots=True)
+class Start:
+    """Another operation, which runs beside the one that starts it, with the same deadline."""
+
+    operation: Operation[Any]
 
 
-@dataclass(slots=True)
-class Running(Generic[T]):
-    """An operation that was started, and its result."""
+class Stopped(KclusterError):
+    """An operation cannot go on, for a reason that is no error code of Kafka."""
 
-    operation: Operation[T]
-    deadline_ms: int
-    quota_ms: int = 0
-    """By how much pauses for a quota can still put off the deadline."""
+    def __init__(self, text: str, hint: str = "") -> None:
+        super().__init__(text)
+        self.text, self.hint = text, hint
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class Future(Generic[T]):
+    """A result or an error that comes later. One operation at a time can wait for it."""
+
     is_done: bool = False
     result: T | None = None
     error: BaseException | None = None
-    answers: list[Any] = field(default_factory=list)
+    on_done: Callable[[], None] | None = None
+
+    def end(self, result: T | None = None, error: BaseException | None = None) -> None:
+        self.is_done, self.result, self.error = True, result, error
+        on_done, self.on_done = self.on_done, None
+        if on_done is not None:
+            on_done()
+
+
+Step = Ask | Pause | list[Ask] | Start | Future[Any]
+Operation = Generator[Step, Any, T]
+"""`yield Ask(...)` returns the response, or None if there was none. `yield [Ask(...), ...]` returns
+a list of those. Both raise ApiError with UNSUPPORTED_VERSION when a broker lacks a request.
+`yield Start(...)` returns the `Running` at once. Yielding that, or any other `Future`, returns its
+result or raises its error."""
+
+
+@dataclass(slots=True, eq=False)
+class Running(Future[T]):
+    """An operation that was started, and its result."""
+
+    operation: Operation[T]
+    deadline_ms: int | None
+    quota_ms: int = 0
+    """By how much pauses for a quota can still put off the deadline."""
+    responses: list[Any] = field(default_factory=list)
     missing: int = 0
     """How many responses of the current step have not arrived yet."""
     step: int = 0
@@ -96,14 +130,24 @@ class AdminCore:
         because a consumer that shares this exchange fetches over the first one."""
         self.exchange = exchange
         self._uses_second_connection = uses_second_connection
-        self._running: list[Running[Any]] = []
+        self._deadlines: dict[Running[Any], None] = {}
+        """The running operations that have a deadline."""
+        self._ready: deque[tuple[Running[Any], Any, BaseException | None]] = deque()
+        """Operations that the next `tick` continues, each with the result and error of its step.
+        Continuing them at once could nest as many calls as there are operations."""
 
     def start(
-        self, operation: Operation[T], now_ms: int, timeout_ms: int = OPERATION_MS
+        self, operation: Operation[T], now_ms: int, timeout_ms: int | None = OPERATION_MS
     ) -> Running[T]:
-        running = Running(operation, now_ms + timeout_ms, self.exchange.patience.quota_ms)
-        self._running.append(running)
+        """Run an operation up to its first step. With `timeout_ms=None`, it has no deadline."""
+        running = self._add(operation, None if timeout_ms is None else now_ms + timeout_ms)
         self._advance(running, None, now_ms)
+        return running
+
+    def _add(self, operation: Operation[T], deadline_ms: int | None) -> Running[T]:
+        running = Running(operation, deadline_ms, self.exchange.patience.quota_ms)
+        if deadline_ms is not None:
+            self._deadlines[running] = None
         return running
 
     def forget(self, running: Running[Any]) -> None:
@@ -119,48 +163,72 @@ class AdminCore:
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
-        for running in [each for each in self._running if each.deadline_ms <= now_ms]:
+        while self._ready:
+            running, result, error = self._ready.popleft()
+            if not running.is_done:
+                self._advance(running, result, now_ms, error)
+        for running in [each for each in self._deadlines if (each.deadline_ms or 0) <= now_ms]:
             why = self.exchange.why_unreachable()
             message = f"no broker answered in time{': ' if why else ''}{why}"
             self._throw(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, message))
 
     def next_deadline(self) -> int | None:
-        deadlines = [each.deadline_ms for each in self._running]
-        exchange = self.exchange.next_deadline()
-        return min([*deadlines, exchange] if exchange is not None else deadlines, default=None)
+        if self._ready:
+            return 0
+        deadlines = [self.exchange.next_deadline(), *(each.deadline_ms for each in self._deadlines)]
+        return min((each for each in deadlines if each is not None), default=None)
 
     # --- steps
 
-    def _advance(self, running: Running[Any], outcome: Any, now_ms: int) -> None:
+    def _advance(
+        self, running: Running[Any], result: Any, now_ms: int, failure: BaseException | None = None
+    ) -> None:
         try:
             operation = running.operation
-            is_error = isinstance(outcome, ApiError)
-            step = operation.throw(outcome) if is_error else operation.send(outcome)
+            step = operation.send(result) if failure is None else operation.throw(failure)
         except StopIteration as end:
             self._end(running, end.value, None)
             return
         except ApiError as error:
             self._end(running, None, error)
             return
+        except Stopped as stopped:
+            # The frames of the traceback would keep their records in memory.
+            self._end(running, None, stopped.with_traceback(None))
+            return
         running.step += 1
         match step:
+            case Future():
+                self._await(running, step)
+            case Start():
+                started = self._add(step.operation, running.deadline_ms)
+                self._ready += (started, None, None), (running, started, None)
             case Pause():
                 self._pause(running, step, now_ms)
             case Ask():
-                running.answers, running.missing = [None], 1
+                running.responses, running.missing = [None], 1
                 self._ask(running, 0, step, now_ms, is_one=True)
             case _:
-                running.answers, running.missing = [None] * len(step), len(step)
+                running.responses, running.missing = [None] * len(step), len(step)
                 for index, ask in enumerate(step):
                     self._ask(running, index, ask, now_ms, is_one=False)
                 if not step:
                     self._advance(running, [], now_ms)
 
+    def _await(self, running: Running[Any], future: Future[Any]) -> None:
+        def resume() -> None:
+            self._ready.append((running, future.result, future.error))
+
+        if future.is_done:
+            resume()
+        else:
+            future.on_done = resume
+
     def _pause(self, running: Running[Any], pause: Pause, now_ms: int) -> None:
         pause_ms = self.exchange.patience.backoff_ms if pause.ms is None else pause.ms
         number = running.step
         self.exchange.waits.note(OPERATION, now_ms, why=pause.why)
-        if pause.is_for_quota:
+        if pause.is_for_quota and running.deadline_ms is not None:
             granted_ms = min(pause_ms, running.quota_ms)
             running.quota_ms -= granted_ms
             running.deadline_ms += granted_ms
@@ -169,11 +237,11 @@ class AdminCore:
                 return
             self.exchange.waits.extend(OPERATION, now_ms + pause_ms)
 
-        def go_on(now_ms: int) -> None:
+        def resume(now_ms: int) -> None:
             if not running.is_done and running.step == number:
                 self._advance(running, None, now_ms)
 
-        self.exchange.later(now_ms + pause_ms, go_on)
+        self.exchange.later(now_ms + pause_ms, resume)
 
     def _ask(
         self, running: Running[Any], index: int, ask: Ask, now_ms: int, *, is_one: bool
@@ -183,7 +251,7 @@ class AdminCore:
         brokers = self.exchange.all_brokers() if is_any else [ask.broker]
         if self._uses_second_connection:
             brokers = list(map(second_connection, brokers))
-        if not isinstance(ask.request, QUESTIONS):
+        if not isinstance(ask.request, LOOKUPS):
             # Two brokers must not both carry it out.
             del brokers[1:]
 
@@ -195,12 +263,14 @@ class AdminCore:
             if running.is_done or running.step != number:
                 return
             if isinstance(response, ApiError):
-                self._advance(running, response, now_ms)
+                self._advance(running, None, now_ms, response)
                 return
-            running.answers[index] = response
+            running.responses[index] = response
             running.missing -= 1
             if not running.missing:
-                self._advance(running, running.answers[0] if is_one else running.answers, now_ms)
+                self._advance(
+                    running, running.responses[0] if is_one else running.responses, now_ms
+                )
 
         self.exchange.ask_any(
             ask.request,
@@ -218,14 +288,13 @@ class AdminCore:
             running.operation.throw(error)
         except StopIteration as end:
             self._end(running, end.value, None)
-        except ApiError as raised:
+        except (ApiError, Stopped) as raised:
             self._end(running, None, raised)
         else:
             self._end(running, None, error)
 
     def _end(self, running: Running[Any], result: Any, error: BaseException | None) -> None:
-        running.is_done = True
         self.exchange.waits.end(OPERATION)
-        running.result, running.error = result, error
         running.operation.close()
-        self._running.remove(running)
+        self._deadlines.pop(running, None)
+        running.end(result, error)

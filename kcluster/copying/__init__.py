@@ -18,8 +18,6 @@ Records
     pairs       the offsets that are saved in the target; `resuming` goes on from them
     translation, comparison
                 the target's offset for one of the source, and what differs between both sides
-    work        runs the work of all partitions in one thread, with bounded memory
-    link        sends the questions of partitions to a cluster, in the requests of `questions`
 
 Schemas and masks
 schemas     copies schemas with their ids from one registry to another; `schema_follower` repeats it

@@ -12,12 +12,12 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.client_core.operations import LATEST
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.list_offsets import LATEST
+from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.copying.partition import PartitionCopy
-from kcluster.copying.questions import LIST, LIST_COMMITTED
 from kcluster.copying.reading import Batch, Reader, digest
 from kcluster.copying.resuming import DELETE_IT
-from kcluster.copying.work import Stopped, Work
 from kcluster.model import counted
 from kcluster.wire.records import HEADER_BYTES, Record
 
@@ -40,7 +40,7 @@ class _Cursor:
     def may_lack(self) -> bool:
         return self.excused < self.reader.absent
 
-    def fill(self, *, decodes: bool) -> Work[None]:
+    def fill(self, *, decodes: bool) -> Operation[None]:
         """Get records, or without `decodes` at least a batch. At the end there is neither."""
         while not self.records:
             if (part := next(self._parts, None)) is not None:
@@ -93,7 +93,7 @@ class Comparison:
         """The target's offsets of the records that the source has compacted, by the hashes of their
         keys. A later tombstone in the target removes its key."""
 
-    def run(self) -> Work[None]:
+    def run(self) -> Operation[None]:
         """Raises Stopped with the first difference."""
         copy = self._copy
         source = _Cursor(copy.read_source(self._first, self._first + self.total))
@@ -136,7 +136,7 @@ class Comparison:
                 "another program or a second copy writes to the topic",
             )
 
-    def _note_removed(self, record: Record, log_start: int) -> Work[None]:
+    def _note_removed(self, record: Record, log_start: int) -> Operation[None]:
         """The source has removed this record of the target, by retention or by compaction."""
         if record.key is None or record.offset < self._pairs.target_at_most(log_start):
             return
@@ -148,7 +148,7 @@ class Comparison:
             # Tombstones may follow for the keys that remain, so a part of them has to stay.
             yield from self._ensure_not_deleted(most=KEYS_MAX // 2)
 
-    def _ensure_not_deleted(self, *, most: int) -> Work[None]:
+    def _ensure_not_deleted(self, *, most: int) -> Operation[None]:
         """Forget the keys that the source still has, and raise Stopped if over `most` remain."""
         copy, keys = self._copy, self._compacted
         if not keys:

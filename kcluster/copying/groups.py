@@ -16,7 +16,7 @@ from kcluster.client_core.group_operations import fetch, fetch_listed, starts_by
 from kcluster.client_core.group_types import KNOWN_TYPES
 from kcluster.client_core.operations import refuse
 from kcluster.client_core.results import SHARE
-from kcluster.copying.questions import GROUP
+from kcluster.copying.pairs import GROUP
 from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
 from kcluster.model import TopicPartition
 

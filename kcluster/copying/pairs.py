@@ -2,7 +2,7 @@
 
 A pair (s, t) says that the copied records below the source's offset s are exactly those below the
 target's offset t. It stays true forever, so an old pair is as safe as a new one. The pairs of a
-partition are the metadata of an offset that the group `questions.GROUP` commits in the target.
+partition are the metadata of an offset that the group GROUP commits in the target.
 """
 
 from __future__ import annotations
@@ -12,6 +12,13 @@ from bisect import bisect_right
 from typing import Final
 
 import msgspec
+
+from kcluster.client_core.partition_apis import offset_commit_api, offset_fetch_api
+
+GROUP: Final = "kcluster-copy"
+_ACTION: Final = f"read the topic as the group {GROUP}, in which the copy saves its progress"
+SAVE: Final = offset_commit_api(GROUP, _ACTION)
+LOAD: Final = offset_fetch_api(GROUP, _ACTION)
 
 PAIRS_MAX: Final = 32
 """This many pairs need less than 1,500 bytes. Brokers allow 4,096 (`offset.metadata.max.bytes`)."""

@@ -3,7 +3,7 @@
 One batch at a time is on its way. Its sequence number stands for the offset that it has to get (see
 `Pairs.producer_id`), so the broker refuses it if another batch has got there first: a late one of a
 killed process, or one of a second copy. Whenever it is not certain what the target has, the copy
-looks at it (`resuming`) before it writes again. It does not rely on repeating a batch, because
+reads it (`resuming`) before it writes again. It does not rely on repeating a batch, because
 Kafka forgets a producer whose records are older than `producer.id.expiration.ms`.
 """
 
@@ -12,18 +12,21 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from kcluster.client_core.operations import EARLIEST, LATEST
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED, PRODUCE
+from kcluster.client_core.shared_requests import GIVE_UP_MS, SharedRequests
+from kcluster.client_core.side_by_side import Semaphore
 from kcluster.copying import resuming
-from kcluster.copying.link import AGAIN, GIVE_UP_MS, Link
 from kcluster.copying.packing import BATCH_BYTES_MAX, Packed, Packer
-from kcluster.copying.pairs import Origin, Pairs, fingerprint
-from kcluster.copying.questions import GROUP, LIST, LIST_COMMITTED, LOAD, PRODUCE, SAVE
+from kcluster.copying.pairs import GROUP, LOAD, SAVE, Origin, Pairs, fingerprint
 from kcluster.copying.reading import Reader, Rule, has_committed
 from kcluster.copying.resuming import DELETE_IT, written_by_others
 from kcluster.copying.task import Finding, TopicTask
-from kcluster.copying.work import Scheduler, Stopped, Work
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.model import TopicPartition
+
+AGAIN: Final = "the same command goes on where this one has stopped"
 
 FETCHES_PER_TURN: Final = 16
 SAVE_RECORDS: Final = 50_000
@@ -43,9 +46,16 @@ OVERTAKEN: Final = frozenset(
 
 class PartitionCopy:
     def __init__(
-        self, scheduler: Scheduler, source: Link, target: Link, task: TopicTask, index: int
+        self,
+        turns: Semaphore,
+        source: SharedRequests,
+        target: SharedRequests,
+        task: TopicTask,
+        index: int,
     ) -> None:
         self.source, self.target, self.task = source, target, task
+        self.turns = turns
+        """All partitions share it, and use it while they have records in memory."""
         self.tp = TopicPartition(task.name, index)
         self.pairs: Pairs | None = None
         """The pairs are None until they are loaded, or until the copy has begun."""
@@ -61,11 +71,10 @@ class PartitionCopy:
         """When this is true, the work ends after the batch that is in flight."""
         self.is_certain = False
         """Whether the last pair is known to be at the end of the target."""
-        self._scheduler = scheduler
         self._target_end = 0
         self._high_watermark = 0
         """The source's high watermark at first. All committed records below it have to arrive."""
-        self._looked_behind = -1
+        self._checked_end = -1
         """The value of `end` for which `is_held_back` was found out."""
         self._waits_until_ms: int | None = None
         self._keeps_up = False
@@ -73,7 +82,7 @@ class PartitionCopy:
         self._bytes_max = BATCH_BYTES_MAX
         self._saved, self._saved_ms = (-1, -1), 0
         self._in_doubt: tuple[int, int, int] | None = None
-        """A batch that got no answer: the target's offset after it, its records and its bytes."""
+        """A batch that got no response: the target's offset after it, its records and its bytes."""
         self._failing_since_ms: int | None = None
 
     @property
@@ -88,14 +97,14 @@ class PartitionCopy:
 
     @property
     def _waits(self) -> bool:
-        if not self.has_open_transaction or self._looked_behind != self.end:
+        if not self.has_open_transaction or self._checked_end != self.end:
             return self.has_open_transaction
-        return self.is_held_back and self._scheduler.now_ms < (self._waits_until_ms or 0)
+        return self.is_held_back and self.source.now_ms < (self._waits_until_ms or 0)
 
-    def guarded(self, work: Work[object]) -> Work[None]:
-        """Do work that may stop this partition, while the others go on."""
+    def guarded(self, operation: Operation[object]) -> Operation[None]:
+        """Run an operation that may stop this partition, while the others go on."""
         try:
-            yield from work
+            yield from operation
         except Stopped as stopped:
             self.stopped = self.stopped or Finding(self.tp, stopped.text, stopped.hint)
 
@@ -108,23 +117,23 @@ class PartitionCopy:
 
     # --- before the first record
 
-    def check(self) -> Work[None]:
+    def check(self) -> Operation[None]:
         """Only read, and raise Stopped if the target has records that are not of this copy."""
         if (yield from self._is_target_empty()):
             return
         yield from self._load(is_empty=False)
         assert self.pairs is not None
         unsaved = self.read_target(self.pairs.target, self._target_end)
-        yield from self._scheduler.in_turn(resuming.unsaved_records(unsaved, self.pairs))
+        yield from self.turns.run(resuming.unsaved_records(unsaved, self.pairs))
 
-    def open(self) -> Work[None]:
+    def open(self) -> Operation[None]:
         """Find the ends of the source, and the pairs of an earlier run."""
         self._high_watermark = (yield self.source.ask(LIST, self.tp, LATEST)).offset
         self.start = (yield self.source.ask(LIST, self.tp, EARLIEST)).offset
         self.end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
         yield from self._load(is_empty=(yield from self._is_target_empty()))
 
-    def begin(self, start: int, since_ms: int | None) -> Work[None]:
+    def begin(self, start: int, since_ms: int | None) -> Operation[None]:
         """Save the first pair. No record is written before it."""
         self.pairs = Pairs(self._origin(), [start], [self._target_end], since_ms)
         self._saved = (-1, -1)
@@ -134,12 +143,12 @@ class PartitionCopy:
         parts = (self.source.identity(self.tp.topic), self.target.identity(self.tp.topic))
         return Origin(*map(fingerprint, (*parts, self.task.label.encode(errors="replace"))))
 
-    def _is_target_empty(self) -> Work[bool]:
+    def _is_target_empty(self) -> Operation[bool]:
         start = (yield self.target.ask(LIST, self.tp, EARLIEST)).offset
         self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
         return bool(start >= self._target_end)
 
-    def _load(self, *, is_empty: bool) -> Work[None]:
+    def _load(self, *, is_empty: bool) -> Operation[None]:
         """Take the saved pairs if they are of this copy. Others count only if there are records."""
         saved = Pairs.parse((yield self.target.ask(LOAD, self.tp)).metadata)
         origin = self._origin()
@@ -177,27 +186,26 @@ class PartitionCopy:
 
     # --- copying
 
-    def run(self, *, follows: bool) -> Work[None]:
+    def run(self, *, follows: bool) -> Operation[None]:
         yield from self.guarded(self._run(follows=follows))
         if self.pairs is not None:
             yield from self.guarded(self._save())
 
-    def _run(self, *, follows: bool) -> Work[None]:
-        scheduler = self._scheduler
+    def _run(self, *, follows: bool) -> Operation[None]:
         while not self.is_ending:
             assert self.pairs is not None
             if self._failing_since_ms is not None:
-                yield scheduler.pause()
+                yield self.source.pause()
             if not self.is_certain:
-                yield from self._look_at_target()
+                yield from self._sync_with_target()
             elif self.pairs.source < self.end:
-                yield from scheduler.in_turn(self._copy_some(self.pairs))
+                yield from self.turns.run(self._copy_some(self.pairs))
                 self._keeps_up = self._keeps_up and self.pairs.source >= self.end
-            elif self.has_open_transaction and self._looked_behind != self.end:
-                yield from scheduler.in_turn(self._look_behind_transaction())
+            elif self.has_open_transaction and self._checked_end != self.end:
+                yield from self.turns.run(self._check_behind_transaction())
             elif follows or self._waits:
                 self._keeps_up = follows
-                yield scheduler.pause()
+                yield self.source.pause()
                 latest = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
                 if latest > self.end:
                     # The records that were held back have to arrive before it has caught up.
@@ -207,13 +215,13 @@ class PartitionCopy:
                 return
             yield from self._save_if_due()
 
-    def _look_behind_transaction(self) -> Work[None]:
+    def _check_behind_transaction(self) -> Operation[None]:
         behind = has_committed(self.source, self.tp, self.end, self._high_watermark)
-        self.is_held_back, self._looked_behind = (yield from behind), self.end
+        self.is_held_back, self._checked_end = (yield from behind), self.end
         if self._waits_until_ms is None:
-            self._waits_until_ms = self._scheduler.now_ms + TRANSACTION_WAIT_MS
+            self._waits_until_ms = self.source.now_ms + TRANSACTION_WAIT_MS
 
-    def _look_at_target(self) -> Work[None]:
+    def _sync_with_target(self) -> Operation[None]:
         assert self.pairs is not None
         known = self.pairs
         self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
@@ -227,7 +235,7 @@ class PartitionCopy:
             end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
             source = self.read_source(pairs.source, end)
             target = self.read_target(pairs.target, self._target_end)
-            yield from self._scheduler.in_turn(resuming.resume(source, target, pairs))
+            yield from self.turns.run(resuming.resume(source, target, pairs))
             self._failing_since_ms = None
         if pairs.source > self.end:
             end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
@@ -236,7 +244,7 @@ class PartitionCopy:
                 raise Stopped(f"the source has lost records: {lost}", DELETE_IT)
         self.is_certain = True
 
-    def _copy_some(self, pairs: Pairs) -> Work[None]:
+    def _copy_some(self, pairs: Pairs) -> Operation[None]:
         packer = Packer(min(self._bytes_max, self.target.produce_bytes_max))
         try:
             yield from self._copy_into(packer, pairs)
@@ -245,7 +253,7 @@ class PartitionCopy:
             yield from self._write(pairs, packer.flush())
             raise
 
-    def _copy_into(self, packer: Packer, pairs: Pairs) -> Work[None]:
+    def _copy_into(self, packer: Packer, pairs: Pairs) -> Operation[None]:
         reader = self.read_source(pairs.source, self.end)
         reader.fetches_left = FETCHES_PER_TURN
         while not self.is_ending:
@@ -262,15 +270,15 @@ class PartitionCopy:
             if not (yield from self._write(pairs, packer.add(batch, is_last=is_last))):
                 return
 
-    def _write(self, pairs: Pairs, batches: Iterable[Packed]) -> Work[bool]:
+    def _write(self, pairs: Pairs, batches: Iterable[Packed]) -> Operation[bool]:
         """Returns False if the copy has to read again from the last pair."""
         for packed in batches:
             batch = packed.signed(pairs.producer_id, pairs.sequence)
-            answer = yield self.target.ask(PRODUCE, self.tp, batch)
-            if answer.error_code:
-                self._refused(pairs, packed, answer.error_code, answer.error_message)
+            response = yield self.target.ask(PRODUCE, self.tp, batch)
+            if response.error_code:
+                self._refused(pairs, packed, response.error_code, response.error_message)
                 return False
-            if answer.base_offset != pairs.target:
+            if response.base_offset != pairs.target:
                 raise written_by_others(pairs.target)
             self._failing_since_ms = None
             self._count(packed.count, len(batch))
@@ -283,7 +291,7 @@ class PartitionCopy:
         self.bytes += size
 
     def _refused(self, pairs: Pairs, packed: Packed, code: int, message: str | None) -> None:
-        size, now_ms = len(packed.data), self._scheduler.now_ms
+        size, now_ms = len(packed.data), self.source.now_ms
         if code in TOO_LARGE and packed.count > 1:
             # The limit is learned from refusals, because it applies after the broker has
             # compressed a batch in its own way, and not every user may read it.
@@ -310,17 +318,17 @@ class PartitionCopy:
         if code in RETRIABLE:
             self._in_doubt = (pairs.target + packed.count, packed.count, size)
 
-    def _save_if_due(self) -> Work[None]:
+    def _save_if_due(self) -> Operation[None]:
         assert self.pairs is not None
-        age_ms = self._scheduler.now_ms - self._saved_ms
+        age_ms = self.source.now_ms - self._saved_ms
         if age_ms >= RENEW_MS:
             self._saved = (-1, -1)
         if age_ms >= SAVE_MS or self.pairs.target - self._saved[1] >= SAVE_RECORDS:
             yield from self._save()
 
-    def _save(self) -> Work[None]:
+    def _save(self) -> Operation[None]:
         pairs = self.pairs
         assert pairs is not None
         if self._saved != (last := (pairs.source, pairs.target)):
             yield self.target.ask(SAVE, self.tp, (pairs.target, pairs.text()))
-            self._saved, self._saved_ms = last, self._scheduler.now_ms
+            self._saved, self._saved_ms = last, self.source.now_ms

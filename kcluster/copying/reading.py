@@ -5,15 +5,15 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
-from kcluster.client_core.aborted_batches import AbortedBatches
-from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, readable_batches
-from kcluster.client_core.operations import EARLIEST, LATEST
-from kcluster.copying.link import Link
-from kcluster.copying.questions import FETCH, FETCH_UNCOMMITTED, LIST
+from kcluster.client_core import fetch_requests
+from kcluster.client_core.admin import Future, Operation, Stopped
+from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
+from kcluster.client_core.shared_requests import SharedRequests
 from kcluster.copying.task import TopicTask
-from kcluster.copying.work import Call, Stopped, Work
 from kcluster.errors import RemoteProtocolError, UsageError
 from kcluster.model import TopicPartition
 from kcluster.wire.markers import read_marker
@@ -22,7 +22,6 @@ from kcluster.wire.records import (
     LOG_APPEND_TIME,
     BatchHeader,
     Record,
-    check_crc,
     read_parts,
 )
 
@@ -93,7 +92,7 @@ class Batch:
 
 class Reader:
     def __init__(
-        self, link: Link, tp: TopicPartition, start: int, end: int, rule: Rule = ALL
+        self, cluster: SharedRequests, tp: TopicPartition, start: int, end: int, rule: Rule = ALL
     ) -> None:
         self.position = start
         """The offset after the batches that were returned or skipped."""
@@ -107,19 +106,19 @@ class Reader:
         """The reader has seen nothing that the log has deleted from this offset on."""
         self.absent = 0
         """The sum of `trimmed` and the number of offsets that compaction has removed."""
-        self._link, self._tp, self._rule = link, tp, rule
+        self._cluster, self._tp, self._rule = cluster, tp, rule
         self._takes_all = rule == ALL
         self._batches: Iterator[Batch] = iter(())
         self._parts: Iterator[list[Record]] = iter(())
-        self._ahead: Call | None = None
+        self._ahead: Future[Any] | None = None
 
-    def batch(self) -> Work[Batch | None]:
+    def batch(self) -> Operation[Batch | None]:
         """The next batch with committed records; None at the end."""
         while (batch := next(self._batches, None)) is None and self.position < self.end:
             yield from self._fetch()
         return batch
 
-    def records(self) -> Work[list[Record]]:
+    def records(self) -> Operation[list[Record]]:
         """The next wanted records; none at the end."""
         while not (part := next(self._parts, None)):
             if part is None:
@@ -128,54 +127,52 @@ class Reader:
                 self._parts = batch.parts
         return part
 
-    def _fetch(self) -> Work[None]:
-        link, tp = self._link, self._tp
+    def _fetch(self) -> Operation[None]:
+        cluster, tp = self._cluster, self._tp
         for _ in range(OUT_OF_RANGE_MAX):
-            call, self._ahead = self._ahead or link.ask(FETCH, tp, self.position), None
-            answer = yield call
-            if not answer.error_code:
+            future, self._ahead = self._ahead or cluster.ask(FETCH, tp, self.position), None
+            part = yield future
+            if not part.error_code:
                 break
-            start = min((yield link.ask(LIST, tp, EARLIEST)).offset, self.end)
+            start = min((yield cluster.ask(LIST, tp, EARLIEST)).offset, self.end)
             if start > self.position:
                 self.trimmed += start - self.position
                 self.absent += start - self.position
                 self.position = self.log_start = start
                 return
         else:
-            end = (yield link.ask(LIST, tp, LATEST)).offset
-            raise Stopped(f"{link.name} has lost records: it ends at {end}, before {self.position}")
-        found = _batches(link, self.position, answer.records)
-        fetched = found[-1][1].last_offset + 1
+            end = (yield cluster.ask(LIST, tp, LATEST)).offset
+            raise Stopped(
+                f"{cluster.name} has lost records: it ends at {end}, before {self.position}"
+            )
+        batches = _batches(cluster, self.position, part)
+        fetched = batches[-1].header.last_offset + 1
         self.fetches_left -= 1
         if not self.fetches_left:
             self.end = min(self.end, fetched)
         if fetched < self.end:
-            self._ahead = link.ask(FETCH, tp, fetched)
-        aborted = AbortedBatches(answer.aborted_transactions or ())
-        self._batches = self._committed(memoryview(answer.records), found, aborted)
+            self._ahead = cluster.ask(FETCH, tp, fetched)
+        self._batches = self._committed(batches)
 
-    def _committed(
-        self, data: memoryview, found: list[tuple[int, BatchHeader]], aborted: AbortedBatches
-    ) -> Iterator[Batch]:
-        for at, header in found:
+    def _committed(self, batches: list[fetch_requests.Batch]) -> Iterator[Batch]:
+        for batch in batches:
+            header = batch.header
             start, after = self.position, header.last_offset + 1
             if start >= self.end:
                 return
-            if not check_crc(data, at, header.size):
+            if not batch.is_intact:
                 raise self._damaged(header, "its CRC is wrong")
-            is_skipped = aborted.has(header) or header.is_control or not header.record_count
             if after <= start:
                 continue
             removed = header.last_offset_delta + 1 - header.record_count
             self.absent += max(min(header.base_offset, self.end) - start, 0) + removed
             self.position = min(after, self.end)
-            if is_skipped or header.base_offset >= self.end:
+            if not batch.has_records or header.base_offset >= self.end:
                 continue
             is_inside = start <= header.base_offset and after <= self.end
             is_plain = not removed and not header.attributes & (LOG_APPEND_TIME | DELETE_HORIZON)
-            batch = data[at : at + header.size]
-            parts = self._decode(header, batch, None if is_inside else range(start, self.end))
-            yield Batch(header, batch, is_inside and is_plain and self._takes_all, parts)
+            parts = self._decode(header, batch.data, None if is_inside else range(start, self.end))
+            yield Batch(header, batch.data, is_inside and is_plain and self._takes_all, parts)
 
     def _decode(
         self, header: BatchHeader, batch: memoryview, wanted: range | None
@@ -189,16 +186,21 @@ class Reader:
 
     def _damaged(self, header: BatchHeader, why: str) -> Stopped:
         return Stopped(
-            f"the batch at offset {header.base_offset} of {self._link.name} is damaged: {why}"
+            f"the batch at offset {header.base_offset} of {self._cluster.name} is damaged: {why}"
         )
 
 
-def has_committed(link: Link, tp: TopicPartition, start: int, end: int) -> Work[bool]:
+def has_committed(
+    cluster: SharedRequests, tp: TopicPartition, start: int, end: int
+) -> Operation[bool]:
     """Whether there are committed records from `start`, the last stable offset, to before `end`.
     An open transaction holds them back from the readers above."""
     producers = set()
-    while start < end and not (answer := (yield link.ask(FETCH_UNCOMMITTED, tp, start))).error_code:
-        for at, header in _batches(link, start, answer.records):
+    while (
+        start < end and not (part := (yield cluster.ask(FETCH_UNCOMMITTED, tp, start))).error_code
+    ):
+        for batch in _batches(cluster, start, part):
+            header = batch.header
             start = header.last_offset + 1
             if header.base_offset >= end:
                 return False
@@ -208,16 +210,16 @@ def has_committed(link: Link, tp: TopicPartition, start: int, end: int) -> Work[
                 producers.add(header.producer_id)
             elif header.producer_id in producers:
                 producers.remove(header.producer_id)
-                marker = read_marker(answer.records[at : at + header.size])
+                marker = read_marker(batch.data)
                 if marker is None or marker.is_commit:
                     return True
     return start < end
 
 
-def _batches(link: Link, position: int, records: bytes) -> list[tuple[int, BatchHeader]]:
-    """The position and the header of each batch in a response. There is at least one."""
-    found, code = readable_batches(records)
-    if not found:
+def _batches(cluster: SharedRequests, position: int, part: Any) -> list[fetch_requests.Batch]:
+    """Return the batches in a partition's part of a Fetch response. There is at least one."""
+    batches, code = fetch_requests.batches_in(part)
+    if not batches:
         why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
-        raise Stopped(f"the records of {link.name} from offset {position} on {why}")
-    return found
+        raise Stopped(f"the records of {cluster.name} from offset {position} on {why}")
+    return batches

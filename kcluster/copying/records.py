@@ -1,6 +1,8 @@
 """Copies the records of topics that exist on both sides. All I/O happens in the caller's thread.
 
-RecordCopy --> Scheduler --> the work of each partition --> Link (source, target) --> Driver
+RecordCopy --> an operation for each partition --> SharedRequests (source, target) --> Driver
+
+The operations run in the core of the source, and wait for the responses of both cores.
 """
 
 from __future__ import annotations
@@ -13,22 +15,27 @@ from typing import Any, Final, Self
 
 from kcluster.client.connect import Target
 from kcluster.client.driver import LOGGER, STEP_MS_MAX, Driver
+from kcluster.client_core.admin import Operation, Running, Start, Stopped
+from kcluster.client_core.shared_requests import PATIENCE, SharedRequests
+from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.copying.beginning import begin
 from kcluster.copying.comparison import Comparison
-from kcluster.copying.link import PATIENCE, Link
-from kcluster.copying.partition import PartitionCopy
+from kcluster.copying.partition import AGAIN, PartitionCopy
 from kcluster.copying.sampling import sample
 from kcluster.copying.task import Finding, Progress, TopicTask
 from kcluster.copying.translation import translate
-from kcluster.copying.work import Call, Scheduler, Stopped, Work
 from kcluster.errors import UsageError
 from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
 
+TURNS: Final = 16
+"""So many partitions at a time have records in memory. Each has up to two fetch responses, one
+decoded part of a batch and one batch for the target."""
+
 FINISH_MS: Final = 10_000
 """How long `finish` waits. What it leaves unsaved, the next run finds in the target."""
 WARN_MS: Final = 5_000
-"""After this time without an answer, the reason is logged."""
+"""After this time without a response, the reason is logged."""
 
 
 class RecordCopy:
@@ -38,24 +45,26 @@ class RecordCopy:
         """With `follows`, it copies new records until `finish`, and waits for brokers without a
         limit."""
         self._tasks, self._follows = tasks, follows
-        self._scheduler = Scheduler()
+        self._turns = Semaphore(TURNS)
         self._copies: dict[TopicPartition, PartitionCopy] = {}
         self._lacking: dict[str, Finding] = {}
         """Topics of which one side lacks partitions."""
-        self._starting: Call | None = None
-        self._runs: list[Call] = []
+        self._starting: Running[None] | None = None
+        self._runs: list[Running[None]] = []
         self._is_finished = False
-        self._drivers: list[tuple[Link, Driver]] = []
-        self._warnings: dict[Link, str] = {}
+        self._is_busy = False
+        """Whether the drivers have to take another step before the thread may wait."""
+        self._drivers: list[tuple[SharedRequests, Driver]] = []
+        self._warnings: dict[SharedRequests, str] = {}
         with contextlib.ExitStack() as stack:
             self._selector = stack.enter_context(selectors.DefaultSelector())
             for name, cluster in (("the source", source), ("the target", target)):
                 transport = stack.enter_context(contextlib.closing(cluster.reach()))
-                link = Link(name, transport.brokers(), gives_up=not follows)
-                self._drivers.append((link, Driver(link, transport, logs_waits=False)))
+                core = SharedRequests(name, transport.brokers(), gives_up=not follows, hint=AGAIN)
+                self._drivers.append((core, Driver(core, transport, logs_waits=False)))
                 self._selector.register(transport.fileno(), selectors.EVENT_READ)
             self._stack = stack.pop_all()
-        self._source, self._target = (link for link, _ in self._drivers)
+        self._source, self._target = (core for core, _ in self._drivers)
 
     def __enter__(self) -> Self:
         return self
@@ -108,33 +117,33 @@ class RecordCopy:
 
     def foreign(self) -> list[Finding]:
         """The partitions of the target with records that this copy has not written. Only reads."""
-        self._wait(self._look())
+        self._wait(self._refresh_metadata())
         copies = [
             self._new_copy(task, index)
             for task in self._tasks
             for index in range(self._target.partitions(task.name))
         ]
-        self._wait(self._scheduler.together([each.guarded(each.check()) for each in copies]))
+        self._wait(together([each.guarded(each.check()) for each in copies]))
         return [each.stopped for each in copies if each.stopped]
 
     def sample(self, on_record: Callable[[str, Record], object]) -> None:
         """Only read the oldest and the newest records of some partitions of each topic that has
         masks, and pass each one on with its topic."""
-        self._wait(self._look())
+        self._wait(self._refresh_metadata())
         for task in filter(lambda task: task.change, self._tasks):
-            self._wait(sample(self._scheduler, self._source, task, on_record))
+            self._wait(sample(self._turns, self._source, task, on_record))
 
     def step(self, timeout_ms: int = STEP_MS_MAX) -> Progress:
         """Copy for about this time, or until the copy has caught up."""
         if self._starting is None:
-            self._starting = self._scheduler.start(self._add_partitions())
+            self._starting = self._start(self._add_partitions())
         until_ms, was_caught_up = self._now_ms() + timeout_ms, self._follows and self.is_caught_up
         self._turn(0)
         while (left_ms := until_ms - self._now_ms()) > 0 and (
             was_caught_up or not self.is_caught_up
         ):
             self._turn(left_ms)
-        _result(self._starting)
+        _raise_if_stopped(self._starting)
         copies = self._copies.values()
         begun = [(each.pairs, each.end) for each in copies if each.pairs is not None]
         return Progress(
@@ -147,7 +156,7 @@ class RecordCopy:
     def refresh(self) -> None:
         """Have the next steps copy the partitions that were added on both sides."""
         if self._starting is not None and self._starting.is_done:
-            self._starting = self._scheduler.start(self._add_partitions())
+            self._starting = self._start(self._add_partitions())
 
     def finish(self) -> None:
         """Stop reading, wait for the batches that are on their way, and save the pairs."""
@@ -164,7 +173,7 @@ class RecordCopy:
         partition that was copied to its end: it then gives the end of the target."""
         found: dict[TopicPartition, int] = {}
 
-        def one(copy: PartitionCopy, offset: int) -> Work[None]:
+        def one(copy: PartitionCopy, offset: int) -> Operation[None]:
             is_whole = copy.is_caught_up and not (copy.stopped or copy.is_held_back)
             if self._is_finished and copy.pairs and is_whole:
                 offset = min(offset, copy.pairs.source)
@@ -172,8 +181,8 @@ class RecordCopy:
                 if (new := (yield from translate(copy, offset))) is not None:
                     found[copy.tp] = new
 
-        works = [one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies]
-        self._wait(self._scheduler.together(list(map(self._scheduler.in_turn, works))))
+        operations = [one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies]
+        self._wait(together(map(self._turns.run, operations)))
         return found
 
     def compare(self, on_progress: Callable[[Progress], object] = lambda _: None) -> list[Finding]:
@@ -183,48 +192,46 @@ class RecordCopy:
             for tp, each in self._copies.items()
             if each.pairs is not None and not each.stopped
         }
-        scheduler, total = self._scheduler, sum(each.total for each in comparisons.values())
-        calls = {
-            tp: scheduler.start(scheduler.in_turn(one.run())) for tp, one in comparisons.items()
-        }
-        for call in calls.values():
-            while not call.is_done:
+        total = sum(each.total for each in comparisons.values())
+        started = {tp: self._start(self._turns.run(one.run())) for tp, one in comparisons.items()}
+        for running in started.values():
+            while not running.is_done:
                 self._turn(STEP_MS_MAX)
                 on_progress(Progress(0, 0, sum(each.done for each in comparisons.values()), total))
         return [
-            Finding(tp, call.result.text, call.result.hint)
-            for tp, call in calls.items()
-            if call.result is not None
+            Finding(tp, running.error.text, running.error.hint)
+            for tp, running in started.items()
+            if isinstance(running.error, Stopped)
         ]
 
     # --- topics
 
     def _new_copy(self, task: TopicTask, index: int) -> PartitionCopy:
-        return PartitionCopy(self._scheduler, self._source, self._target, task, index)
+        return PartitionCopy(self._turns, self._source, self._target, task, index)
 
-    def _look(self) -> Work[None]:
+    def _refresh_metadata(self) -> Operation[None]:
         names = [task.name for task in self._tasks]
-        yield from self._scheduler.together([self._source.look(names), self._target.look(names)])
+        yield from together([self._source.refresh(names), self._target.refresh(names)])
 
-    def _add_partitions(self) -> Work[None]:
-        source, target, scheduler = self._source, self._target, self._scheduler
-        until_ms = scheduler.now_ms + PATIENCE.topic_ms
-        yield from self._look()
+    def _add_partitions(self) -> Operation[None]:
+        source, target = self._source, self._target
+        until_ms = source.now_ms + PATIENCE.topic_ms
+        yield from self._refresh_metadata()
         # Brokers learn of new topics and partitions a moment after they were created.
-        while scheduler.now_ms < until_ms and any(
+        while source.now_ms < until_ms and any(
             target.partitions(task.name) < source.partitions(task.name)
             for task in self._tasks
             if task.name not in self._lacking
         ):
-            yield scheduler.pause()
-            yield from self._look()
+            yield source.pause()
+            yield from self._refresh_metadata()
         whole = [self._add_topic(task) for task in self._tasks if task.selection.last is None]
-        yield from scheduler.together(whole)
+        yield from together(whole)
         for task in self._tasks:
             if task.selection.last is not None:  # One at a time, because each needs memory.
                 yield from self._add_topic(task)
 
-    def _add_topic(self, task: TopicTask) -> Work[None]:
+    def _add_topic(self, task: TopicTask) -> Operation[None]:
         wanted, there = self._source.partitions(task.name), self._target.partitions(task.name)
         known = 0
         while TopicPartition(task.name, known) in self._copies:
@@ -241,47 +248,52 @@ class RecordCopy:
             return
         self._copies.update((each.tp, each) for each in new)
         try:
-            yield from begin(self._scheduler, new, self._copies[TopicPartition(task.name, 0)])
+            yield from begin(new, self._copies[TopicPartition(task.name, 0)])
         except Stopped as stopped:
             for each in new:
                 each.stopped = each.stopped or Finding(each.tp, stopped.text, stopped.hint)
-        self._runs += [
-            self._scheduler.start(each.run(follows=self._follows))
-            for each in new
-            if not each.stopped
-        ]
+        for each in new:
+            if not each.stopped:
+                self._runs.append((yield Start(each.run(follows=self._follows))))
 
     # --- I/O
 
     def _now_ms(self) -> int:
         return self._drivers[0][1].now_ms()
 
-    def _wait(self, work: Work[Any]) -> None:
-        call = self._scheduler.start(work)
-        while not call.is_done:
+    def _start(self, operation: Operation[Any]) -> Running[Any]:
+        self._source.now_ms = self._target.now_ms = self._now_ms()
+        self._is_busy = True
+        return self._source.start(operation, self._source.now_ms, None)
+
+    def _wait(self, operation: Operation[Any]) -> None:
+        running = self._start(operation)
+        while not running.is_done:
             self._turn(STEP_MS_MAX)
-        _result(call)
+        _raise_if_stopped(running)
 
     def _turn(self, timeout_ms: int) -> None:
-        """Wait until one of the clusters answers or something is due, and do what follows."""
-        is_busy = False
-        for link, driver in self._drivers:
-            is_busy |= driver.step(0)
-            self._warn(link)
+        """Wait until one of the clusters responds or something is due, and do what follows."""
         now_ms = self._now_ms()
-        deadlines = [each.next_deadline() for each in (self._scheduler, self._source, self._target)]
+        deadlines = [core.next_deadline() for core, _ in self._drivers]
         wait_ms = min([timeout_ms, *(each - now_ms for each in deadlines if each is not None)])
-        if not is_busy and wait_ms > 0:
+        if not self._is_busy and wait_ms > 0:
             self._selector.select(min(wait_ms, STEP_MS_MAX) / 1000)
-        self._scheduler.tick(self._now_ms())
+        self._source.now_ms = self._target.now_ms = self._now_ms()
+        self._is_busy = False
+        for core, driver in self._drivers:
+            self._is_busy |= driver.step(0)
+            self._warn(core)
 
-    def _warn(self, link: Link) -> None:
-        why = link.trouble(WARN_MS)
-        if why and not self._warnings.get(link):
-            logging.getLogger(LOGGER).warning("still waiting for %s: %s", link.name, why)
-        self._warnings[link] = why
+    def _warn(self, core: SharedRequests) -> None:
+        why = core.trouble(WARN_MS)
+        if why and not self._warnings.get(core):
+            logging.getLogger(LOGGER).warning("still waiting for %s: %s", core.name, why)
+        self._warnings[core] = why
 
 
-def _result(call: Call) -> None:
-    if isinstance(call.result, Stopped):
-        raise UsageError("the copy cannot go on", call.result.text, call.result.hint)
+def _raise_if_stopped(running: Running[Any]) -> None:
+    if isinstance(running.error, Stopped):
+        raise UsageError("the copy cannot go on", running.error.text, running.error.hint)
+    if running.error is not None:
+        raise running.error

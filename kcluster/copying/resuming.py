@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections import Counter
 
+from kcluster.client_core.admin import Operation, Stopped
 from kcluster.copying.pairs import Pairs
 from kcluster.copying.reading import Reader, digest
-from kcluster.copying.work import Stopped, Work
 
 DELETE_IT = "delete the topic in the target, and copy it again"
 
@@ -23,7 +23,7 @@ def written_by_others(offset: int) -> Stopped:
     )
 
 
-def unsaved_records(target: Reader, pairs: Pairs) -> Work[Counter[int]]:
+def unsaved_records(target: Reader, pairs: Pairs) -> Operation[Counter[int]]:
     """The digests of what the target has beyond the last pair."""
     digests: Counter[int] = Counter()
     first, count = target.position, 0
@@ -39,7 +39,7 @@ def unsaved_records(target: Reader, pairs: Pairs) -> Work[Counter[int]]:
     return digests
 
 
-def resume(source: Reader, target: Reader, pairs: Pairs) -> Work[None]:
+def resume(source: Reader, target: Reader, pairs: Pairs) -> Operation[None]:
     """Add the pair for the end of the target. Both readers begin at the last pair."""
     unsaved = yield from unsaved_records(target, pairs)
     count, kept = target.end - pairs.target, unsaved.total()
@@ -57,7 +57,7 @@ def resume(source: Reader, target: Reader, pairs: Pairs) -> Work[None]:
     pairs.advance(position, target.end)
 
 
-def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Work[int]:
+def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Operation[int]:
     """Skip the records that are in `unsaved`, and take them out of it. Up to `removed` others may
     be between them, which the target has deleted."""
     left, first_other = unsaved.total(), None
@@ -77,7 +77,7 @@ def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Work[in
     return source.end if first_other is None else first_other
 
 
-def _after_count(source: Reader, count: int) -> Work[int]:
+def _after_count(source: Reader, count: int) -> Operation[int]:
     """The target has deleted all these records, so they can only be counted. Offsets that the
     source lacks count too, so that no record is skipped that was not copied."""
     while part := (yield from source.records()):

@@ -6,12 +6,13 @@ import contextlib
 from collections.abc import Callable
 from typing import Final
 
-from kcluster.client_core.operations import EARLIEST, LATEST
-from kcluster.copying.link import Link
-from kcluster.copying.questions import LIST, LIST_COMMITTED
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
+from kcluster.client_core.shared_requests import SharedRequests
+from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.copying.reading import Reader
 from kcluster.copying.task import TopicTask
-from kcluster.copying.work import Scheduler, Stopped, Work
 from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
 
@@ -23,18 +24,21 @@ responses at each end of a partition."""
 
 
 def sample(
-    scheduler: Scheduler, source: Link, task: TopicTask, on_record: Callable[[str, Record], object]
-) -> Work[None]:
+    turns: Semaphore,
+    source: SharedRequests,
+    task: TopicTask,
+    on_record: Callable[[str, Record], object],
+) -> Operation[None]:
     """Read the newest records of the longest partitions, and the oldest ones unless the copy leaves
     these out. The copy itself reports a partition that cannot be read."""
 
-    def offsets(tp: TopicPartition) -> Work[range]:
+    def offsets(tp: TopicPartition) -> Operation[range]:
         with contextlib.suppress(Stopped):
             start = (yield source.ask(LIST, tp, EARLIEST)).offset
             return range(start, (yield source.ask(LIST_COMMITTED, tp, LATEST)).offset)
         return range(0)
 
-    def read(tp: TopicPartition, wanted: range) -> Work[None]:
+    def read(tp: TopicPartition, wanted: range) -> Operation[None]:
         reader = Reader(source, tp, wanted.start, wanted.stop)
         reader.fetches_left = FETCHES_MAX
         with contextlib.suppress(Stopped):
@@ -43,11 +47,11 @@ def sample(
                     on_record(task.name, record)
 
     partitions = [TopicPartition(task.name, index) for index in range(source.partitions(task.name))]
-    found = yield from scheduler.together(list(map(offsets, partitions)))
+    found = yield from together(map(offsets, partitions))
     filled = [(tp, each) for tp, each in zip(partitions, found, strict=True) if each]
     chosen = sorted(filled, key=lambda each: -len(each[1]))[:PARTITIONS_MAX]
     count = RECORDS_MAX // (2 * len(chosen) or 1)
     reads = [read(tp, each[-count:]) for tp, each in chosen]
     if task.selection.last is None and task.selection.since_ms is None:
         reads += [read(tp, each[:-count][:count]) for tp, each in chosen]
-    yield from scheduler.together(list(map(scheduler.in_turn, reads)))
+    yield from together(map(turns.run, reads))

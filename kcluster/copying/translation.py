@@ -8,14 +8,14 @@ removed some since they were copied, so the record is then looked up in the targ
 
 from __future__ import annotations
 
+from kcluster.client_core.admin import Operation
 from kcluster.copying.pairs import PAIRS_MAX
 from kcluster.copying.partition import PartitionCopy
 from kcluster.copying.reading import Reader, digest
-from kcluster.copying.work import Work
 from kcluster.wire.records import Record
 
 
-def translate(copy: PartitionCopy, offset: int) -> Work[int | None]:
+def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     """The target's offset for one of the source; None if the copy has not reached it."""
     pairs = copy.pairs
     if pairs is None or offset > pairs.source:
@@ -49,7 +49,7 @@ def translate(copy: PartitionCopy, offset: int) -> Work[int | None]:
     return target
 
 
-def _first_of(digests: set[int], reader: Reader) -> Work[Record | None]:
+def _first_of(digests: set[int], reader: Reader) -> Operation[Record | None]:
     while part := (yield from reader.records()):
         for record in part:
             if digest(record) in digests:

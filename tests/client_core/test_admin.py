@@ -5,8 +5,9 @@ from typing import Any
 import pytest
 
 from kcluster.client_core import group_operations, operations
-from kcluster.client_core.admin import AdminCore, Operation, Running
+from kcluster.client_core.admin import AdminCore, Operation, Pause, Running
 from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicPartition
 from kcluster.wire.messages import create_topics, find_coordinator, metadata
@@ -132,3 +133,24 @@ def test_a_forgotten_operation_has_no_deadline() -> None:
     cluster.step(core)
     assert core.next_deadline() is None
     assert isinstance(cluster.asked[0].request, metadata.MetadataRequest)
+
+
+def test_operations_run_side_by_side_and_pass_on_their_errors() -> None:
+    cluster = AdministeredLists()
+    cluster.create("orders", 3)
+    found = run(cluster, together(operations.offsets([tp]) for tp in ORDERS))
+    assert [list(offsets) for offsets in found] == [[tp] for tp in ORDERS]
+    assert all(isinstance(each.request, metadata.MetadataRequest) for each in cluster.asked[:3])
+    with pytest.raises(ApiError, match="there is no topic other"):
+        run(cluster, together(operations.topics([name]) for name in ("orders", "other")))
+
+
+def test_thousands_of_operations_take_turns_without_nested_calls() -> None:
+    def numbered(number: int) -> Operation[int]:
+        if not number:
+            yield Pause()
+        return number
+
+    turns = Semaphore(1)
+    all_of_them = together(turns.run(numbered(number)) for number in range(3000))
+    assert run(AdministeredLists(), all_of_them) == list(range(3000))

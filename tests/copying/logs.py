@@ -1,4 +1,4 @@
-"""A topic in memory that answers the questions of a copy, and a process that copies it."""
+"""A topic in memory that answers the requests of a copy, and a process that copies it."""
 
 from __future__ import annotations
 
@@ -6,15 +6,19 @@ from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any, cast
 
-from kcluster.client_core.operations import EARLIEST, LATEST
-from kcluster.copying import questions as q
+from kcluster.client_core import partition_apis as q
+from kcluster.client_core.admin import AdminCore, Future, Operation, Stopped
+from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.shared_requests import PRODUCE_BYTES, SharedRequests
+from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.copying.beginning import begin
 from kcluster.copying.comparison import Comparison
-from kcluster.copying.link import Link
+from kcluster.copying.pairs import LOAD, SAVE
 from kcluster.copying.partition import PartitionCopy
+from kcluster.copying.records import TURNS
 from kcluster.copying.task import TopicTask
 from kcluster.copying.translation import translate
-from kcluster.copying.work import Call, Scheduler, Stopped, Work
 from kcluster.errors import ErrorCode
 from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
@@ -101,7 +105,7 @@ class Log:
     def remove(self, is_removed: Callable[[Record], bool]) -> None:
         self.rewrite(lambda record: None if is_removed(record) else record)
 
-    def answer(self, kind: q.Kind, argument: Any) -> Any:
+    def answer(self, kind: q.PartitionApi, argument: Any) -> Any:
         if kind in q.FETCHES:
             if not self.start <= argument <= self.end:
                 return PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
@@ -114,9 +118,9 @@ class Log:
             return PartitionData(records=b"".join(found[:2]), aborted_transactions=aborted)
         if kind is q.PRODUCE:
             return self._produce(argument)
-        if kind is q.SAVE:
+        if kind is SAVE:
             _, self.saved = argument
-        if kind in (q.SAVE, q.LOAD):
+        if kind in (SAVE, LOAD):
             return SimpleNamespace(metadata=self.saved)
         if kind is q.LIST_COMMITTED and argument == LATEST and self.open_at is not None:
             return SimpleNamespace(offset=self.open_at)
@@ -142,18 +146,21 @@ class Log:
         return PartitionProduceResponse(base_offset=last[-1][2])
 
 
-Question = tuple[Log, q.Kind, Any, Call]
+Request = tuple[Log, q.PartitionApi, Any, Future[Any]]
 
 
-class _Link:
+class _Cluster:
+    now_ms = 0
+    pause = SharedRequests.pause
     gives_up = True
-    produce_bytes_max = q.REQUEST_BYTES
+    produce_bytes_max = PRODUCE_BYTES
 
-    def __init__(self, name: str, logs: list[Log], asked: list[Question]) -> None:
+    def __init__(self, name: str, logs: list[Log], asked: list[Request]) -> None:
         self.name, self._logs, self._asked = name, logs, asked
 
-    def ask(self, kind: q.Kind, tp: TopicPartition, argument: Any = None) -> Call:
-        self._asked.append((self._logs[tp.partition], kind, argument, call := Call()))
+    def ask(self, kind: q.PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
+        call: Future[Any] = Future()
+        self._asked.append((self._logs[tp.partition], kind, argument, call))
         return call
 
     def identity(self, _topic: str) -> bytes:
@@ -166,29 +173,38 @@ class Process:
     def __init__(
         self, sources: list[Log], targets: list[Log], task: TopicTask | None = None
     ) -> None:
-        self.asked: list[Question] = []
-        self.scheduler = Scheduler()
-        source = cast(Link, _Link("the source", sources, self.asked))
-        target = cast(Link, _Link("the target", targets, self.asked))
+        self.asked: list[Request] = []
+        self._core = AdminCore(Exchange([1]))
+        source = cast(SharedRequests, _Cluster("the source", sources, self.asked))
+        target = cast(SharedRequests, _Cluster("the target", targets, self.asked))
+        self._source, turns = source, Semaphore(TURNS)
         self.copies = [
-            PartitionCopy(self.scheduler, source, target, task or TopicTask("t"), index)
+            PartitionCopy(turns, source, target, task or TopicTask("t"), index)
             for index in range(len(sources))
         ]
-        self.whole = self.scheduler.start(self._copy())
+        self.whole = self._start(self._copy())
 
-    def _copy(self) -> Work[None]:
-        yield from begin(self.scheduler, self.copies, self.copies[0])
+    @property
+    def now_ms(self) -> int:
+        return self._source.now_ms
+
+    def _start(self, operation: Operation[Any]) -> Future[Any]:
+        return self._core.start(operation, self.now_ms, None)
+
+    def _copy(self) -> Operation[None]:
+        yield from begin(self.copies, self.copies[0])
         runs = [each.run(follows=False) for each in self.copies if not each.stopped]
-        yield from self.scheduler.together(runs)
+        yield from together(runs)
 
     def step(self) -> None:
-        """Answer the oldest question."""
+        """Answer the oldest request."""
         if self.asked:
             log, kind, argument, call = self.asked.pop(0)
             call.end(log.answer(kind, argument))
-        self.scheduler.tick(self.scheduler.now_ms + (0 if self.asked else 10))
+        self._source.now_ms += 0 if self.asked else 10
+        self._core.tick(self.now_ms)
 
-    def until_it_writes(self, times: int = 1) -> Question:
+    def until_it_writes(self, times: int = 1) -> Request:
         """Go on until this Produce is on its way, and return it without an answer."""
         while True:
             if self.asked and self.asked[0][1] is q.PRODUCE and not (times := times - 1):
@@ -196,10 +212,10 @@ class Process:
             assert not self.whole.is_done
             self.step()
 
-    def result(self, call: Call) -> Any:
+    def result(self, call: Future[Any]) -> Any:
         for _ in range(100_000):
             if call.is_done:
-                return call.result
+                return call.error or call.result
             self.step()
         raise AssertionError("it does not end")
 
@@ -209,8 +225,8 @@ class Process:
         return [each.stopped.text for each in self.copies if each.stopped]
 
     def translate(self, offset: int) -> Any:
-        return self.result(self.scheduler.start(translate(self.copies[0], offset)))
+        return self.result(self._start(translate(self.copies[0], offset)))
 
     def difference(self) -> str:
-        found = self.result(self.scheduler.start(Comparison(self.copies[0]).run()))
+        found = self.result(self._start(Comparison(self.copies[0]).run()))
         return found.text if isinstance(found, Stopped) else ""

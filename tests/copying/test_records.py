@@ -10,11 +10,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.copying import comparison, packing, questions
+from kcluster.client_core import partition_apis as apis
+from kcluster.copying import comparison, packing
 from kcluster.copying.pairs import PAIRS_MAX, Origin, Pairs
 from kcluster.copying.partition import TRANSACTION_WAIT_MS
+from kcluster.copying.records import TURNS
 from kcluster.copying.task import Selection, TopicTask
-from kcluster.copying.work import TURNS
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.wire.compression import Compression
 from kcluster.wire.messages.produce import PartitionProduceResponse
@@ -209,7 +210,7 @@ def test_what_retention_overtakes_is_counted(is_killed: bool, start: int, lost: 
         process.until_it_writes(3)
         source.start = start
     else:
-        while (source, questions.FETCH, 20) not in [each[:3] for each in process.asked]:
+        while (source, apis.FETCH, 20) not in [each[:3] for each in process.asked]:
             process.step()
         source.start = start
         assert process.run() == []
@@ -372,13 +373,13 @@ def test_the_comparison_finds_deleted_and_added_records_but_allows_compaction() 
     assert "has records from offset 50 on" in process.difference()
 
 
-def test_nothing_but_questions_is_sent_to_the_source() -> None:
+def test_only_reads_are_sent_to_the_source() -> None:
     source, kinds = plain(3), set()
     process = Process([source], [Log()], TopicTask("t", Selection(last=5)))
     while not process.whole.is_done:
         kinds |= {kind for log, kind, _, _ in process.asked if log is source}
         process.step()
-    assert kinds == {questions.FETCH, questions.LIST, questions.LIST_COMMITTED}
+    assert kinds == {apis.FETCH, apis.LIST, apis.LIST_COMMITTED}
 
 
 # --- open transactions
@@ -396,7 +397,7 @@ def test_only_committed_records_behind_an_open_transaction_are_waited_for(behind
     assert process.run() == []
     [copy], is_held_back = process.copies, behind in ("plain", "committed")
     assert (copy.has_open_transaction, copy.is_held_back, target.end) == (True, is_held_back, 10)
-    assert (process.scheduler.now_ms >= TRANSACTION_WAIT_MS) == is_held_back
+    assert (process.now_ms >= TRANSACTION_WAIT_MS) == is_held_back
 
 
 def test_the_records_behind_a_transaction_arrive_when_it_ends_in_time() -> None:
@@ -404,7 +405,7 @@ def test_the_records_behind_a_transaction_arrive_when_it_ends_in_time() -> None:
     source.begin(some(3))
     source.write(some(1))
     process = Process([source], [target])
-    while process.scheduler.now_ms < TRANSACTION_WAIT_MS // 2:
+    while process.now_ms < TRANSACTION_WAIT_MS // 2:
         process.step()
         assert not process.copies[0].is_caught_up
     source.commit()

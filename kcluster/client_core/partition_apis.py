@@ -1,0 +1,139 @@
+"""The requests that several partitions can share (see `shared_requests.py`). In their responses,
+each partition has a part with an `error_code`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from kcluster.client_core import fetch_requests as fr
+from kcluster.client_core import offsets
+from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
+from kcluster.model import READ_COMMITTED, TopicId, TopicPartition, by_topic
+from kcluster.wire.message import Message
+from kcluster.wire.messages import fetch, offset_commit, produce
+
+FETCH_WAIT_MS: Final = 500
+PRODUCE_MS: Final = 20_000
+
+Arguments = Mapping[TopicPartition, Any]
+TopicIds = Mapping[str, TopicId]
+Parts = Iterator[tuple[str | bytes, int, Any]]
+"""Each part of a response comes with the name or id of its topic, and with its partition."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class PartitionApi:
+    action: str
+    """Completes the sentence "the cluster does not let this user ..."."""
+    version: int
+    build: Callable[[Arguments, TopicIds], Message]
+    parts: Callable[[Any], Parts]
+    partitions_max: int = 2000
+    has_records: bool = False
+    """Such a request names topics by id from version 13 on, so that it cannot reach a topic that
+    was deleted and created again (KIP-516)."""
+    group: str = ""
+    """If this is not empty, the request goes to the coordinator of this group."""
+
+
+def _fetch_api(isolation_level: int) -> PartitionApi:
+    def build(arguments: Arguments, ids: TopicIds) -> Message:
+        positions = [
+            fr.FetchPosition(tp, at, topic_id=ids[tp.topic]) for tp, at in arguments.items()
+        ]
+        return fr.fetch_request(positions, isolation_level, FETCH_WAIT_MS)
+
+    partitions_max = fr.RESPONSE_BYTES // fr.PARTITION_BYTES
+    return PartitionApi(_READ, 13, build, _fetched, partitions_max, has_records=True)
+
+
+def _fetched(response: fetch.FetchResponse) -> Parts:
+    for topic in response.responses:
+        for part in topic.partitions:
+            # A view would keep the records of all partitions in memory.
+            part.records = bytes(part.records or b"")
+            yield topic.topic or topic.topic_id, part.partition_index, part
+
+
+def _produce(batches: Arguments, ids: TopicIds) -> Message:
+    topics = [
+        produce.TopicProduceData(
+            name=topic,
+            topic_id=ids[topic],
+            partition_data=[
+                produce.PartitionProduceData(
+                    index=index, records=batches[TopicPartition(topic, index)]
+                )
+                for index in indexes
+            ],
+        )
+        for topic, indexes in by_topic(batches).items()
+    ]
+    return produce.ProduceRequest(acks=-1, timeout_ms=PRODUCE_MS, topic_data=topics)
+
+
+def _produced(response: produce.ProduceResponse) -> Parts:
+    for topic in response.responses:
+        for part in topic.partition_responses:
+            yield topic.name or topic.topic_id, part.index, part
+
+
+def _list_offsets_api(isolation_level: int) -> PartitionApi:
+    def build(timestamps: Arguments, _ids: TopicIds) -> Message:
+        return list_offsets_request(timestamps, isolation_level)
+
+    return PartitionApi(_READ, LIST_OFFSETS_VERSION, build, _parts)
+
+
+def _commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
+    topics: dict[str, list[offset_commit.OffsetCommitRequestPartition]] = {}
+    for tp, (offset, metadata) in commits.items():
+        topics.setdefault(tp.topic, []).append(
+            offset_commit.OffsetCommitRequestPartition(
+                partition_index=tp.partition, committed_offset=offset, committed_metadata=metadata
+            )
+        )
+    return offset_commit.OffsetCommitRequest(
+        group_id=group,
+        topics=[
+            offset_commit.OffsetCommitRequestTopic(name=topic, partitions=partitions)
+            for topic, partitions in topics.items()
+        ],
+    )
+
+
+def _parts(response: Any) -> Parts:
+    for topic in response.topics:
+        for part in topic.partitions:
+            yield topic.name, part.partition_index, part
+
+
+def offset_commit_api(group: str, action: str) -> PartitionApi:
+    """The argument of a partition is (offset, metadata). The group must have no members."""
+    return PartitionApi(action, 8, partial(_commit, group), _parts, 200, group=group)
+
+
+def offset_fetch_api(group: str, action: str) -> PartitionApi:
+    """A partition has no argument."""
+
+    def build(partitions: Arguments, _ids: TopicIds) -> Message:
+        return offsets.fetch_request(group, partitions, require_stable=False)
+
+    return PartitionApi(action, 7, build, _parts, group=group)
+
+
+_READ: Final = "read the topic"
+
+FETCH: Final = _fetch_api(READ_COMMITTED)
+FETCH_UNCOMMITTED: Final = _fetch_api(0)
+FETCHES: Final = (FETCH, FETCH_UNCOMMITTED)
+"""The argument of a partition is an offset."""
+PRODUCE: Final = PartitionApi("write to the topic", 13, _produce, _produced, has_records=True)
+"""The argument is a record batch, for which all in-sync replicas are awaited."""
+LIST: Final = _list_offsets_api(0)
+LIST_COMMITTED: Final = _list_offsets_api(READ_COMMITTED)
+"""The argument is a timestamp, EARLIEST or LATEST."""

@@ -1,0 +1,293 @@
+"""An `AdminCore` for operations that each work on one of thousands of partitions.
+
+Each operation asks for its own partition. The core joins what is asked of the same broker into one
+request, and repeats it while brokers fail and leaders change. It never repeats a Produce, because
+only the operation can find out whether its batch was written.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Final
+
+from kcluster.client_core.admin import ANY, AdminCore, Ask, Future, Operation, Pause, Stopped
+from kcluster.client_core.exchange import Exchange, Patience, second_connection
+from kcluster.client_core.fetch_requests import FETCH_VERSION
+from kcluster.client_core.partition_apis import FETCHES, PRODUCE, PartitionApi
+from kcluster.errors import DENIALS, RETRIABLE, ErrorCode, error_name
+from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
+from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
+from kcluster.wire.messages.produce import PartitionProduceResponse
+from kcluster.wire.records import LENGTH_OVERHEAD
+
+PATIENCE: Final = Patience(request_ms=30_000, topic_ms=5_000, metadata_ms=5_000)
+GIVE_UP_MS: Final = 120_000
+RETRY_MS: Final = 100
+IN_FLIGHT_MAX: Final = 2
+"""At most this many requests of one API are in flight to one broker."""
+
+PRODUCE_BYTES: Final = 4 << 20
+"""The first limit for the batches of one Produce."""
+SHRUNK_BYTES_MIN: Final = 256 << 10
+"""Lost requests never lower the limit of a Produce below this."""
+PARTITION_BYTES: Final = 300
+"""What a Produce needs at most for a partition and the name of its topic, besides the batch."""
+
+
+def _has_batch(records: bytes) -> bool:
+    """Whether a whole batch has arrived. Its length follows the 8 bytes of its offset."""
+    return len(records) >= LENGTH_OVERHEAD + int.from_bytes(records[8:LENGTH_OVERHEAD], "big")
+
+
+@dataclass(slots=True, eq=False)
+class _Entry(Future[Any]):
+    """One partition's entry in a request. The result is its part of the response."""
+
+    api: PartitionApi
+    tp: TopicPartition
+    argument: Any
+    asked_ms: int
+    due_ms: int = 0
+    why: str = "no broker leads the partition"
+    """Why it has no result yet."""
+
+
+class SharedRequests(AdminCore):
+    def __init__(self, name: str, brokers: list[int], *, gives_up: bool, hint: str = "") -> None:
+        """`name` stands for the cluster in messages. With `gives_up`, an operation that has waited
+        GIVE_UP_MS for a response gets Stopped with this `hint`."""
+        super().__init__(Exchange(brokers, PATIENCE))
+        self.name, self.gives_up, self._hint = name, gives_up, hint
+        self.exchange.on_metadata = self._described
+        self.now_ms = 0
+        self.produce_bytes_max = PRODUCE_BYTES
+        """The limit for the batches of one Produce, unless a single batch is larger."""
+        self._answered_bytes = 0
+        """The size of the largest Produce that has got a response."""
+        self._ids: dict[str, TopicId] = {}
+        """The id that each topic had when it was first used."""
+        self._waiting: list[_Entry] = []
+        self._in_flight: dict[tuple[int, PartitionApi], int] = {}
+        self._refreshes: list[tuple[Future[None], int]] = []
+        """Futures that wait for Metadata, each with the time at which it began."""
+        self._coordinators: dict[str, int] = {}
+        """The coordinator of each group; NO_LEADER while it is looked up."""
+        self._unwritten: dict[TopicPartition, tuple[int, int, int]] = {}
+        """Each partition whose batches fail has the first time, the last time and the error."""
+        self._failing_since_ms: int | None = None
+        """The time since which all requests have failed; None after a success."""
+
+    def ask(self, api: PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
+        """The result is the partition's part of the response. Only that of a Produce may have an
+        error code, and that of a Fetch OFFSET_OUT_OF_RANGE. Other refusals raise Stopped.
+
+        Operations of any core can wait for the future, after `refresh` has named the topic."""
+        self._waiting.append(entry := _Entry(api, tp, argument, self.now_ms))
+        return entry
+
+    def pause(self) -> Pause:
+        """Wait for up to RETRY_MS. All pauses end together, so that partitions share requests."""
+        return Pause(RETRY_MS - self.now_ms % RETRY_MS)
+
+    def refresh(self, topics: list[str]) -> Operation[None]:
+        """Wait for new Metadata about these topics."""
+        for topic in topics:
+            self.exchange.follow(topic, self.now_ms)
+        for _ in range(2 if topics else 0):  # The first response may be to an earlier request.
+            future: Future[None] = Future()
+            self._refreshes.append((future, self.now_ms))
+            self.exchange.refresh(self.now_ms)
+            yield future
+
+    def partitions(self, topic: str) -> int:
+        """The number of partitions; 0 if the topic does not exist, or is hidden from this user."""
+        view = self.exchange.topics[topic]
+        return 0 if view.error else len(view.leaders)
+
+    def identity(self, topic: str) -> bytes:
+        """Return the id of a topic, which changes when the topic is deleted and created again.
+        Brokers before Kafka 2.8 have no topic ids; the result is then the id of the cluster."""
+        topic_id = self._ids.setdefault(topic, TopicId(self.exchange.topics[topic].topic_id))
+        return self.exchange.cluster_id.encode() if topic_id == ZERO_TOPIC_ID else topic_id
+
+    def trouble(self, longer_ms: int) -> str:
+        """Why a request has waited for more than `longer_ms`; empty if none has."""
+        since_ms = self.now_ms - longer_ms
+        reasons = [each.why for each in self._waiting if each.asked_ms < since_ms]
+        reasons += ["no broker answers" for _, asked_ms in self._refreshes if asked_ms < since_ms]
+        reasons += [
+            f"it answers {error_name(code)} for {tp}"
+            for tp, (first_ms, last_ms, code) in self._unwritten.items()
+            if first_ms < since_ms < last_ms
+        ]
+        reasons += [
+            f"{self.exchange.name_of(each.broker_id)} does not answer"
+            for each in self.exchange.pending()
+            if each.asked_ms < since_ms
+        ]
+        return (self.exchange.why_unreachable() or reasons[0]) if reasons else ""
+
+    def next_deadline(self) -> int | None:
+        deadline_ms = super().next_deadline()
+        if not (self._waiting or self._refreshes):
+            return deadline_ms
+        retry_ms = self.now_ms + RETRY_MS
+        return retry_ms if deadline_ms is None else min(deadline_ms, retry_ms)
+
+    def tick(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+        super().tick(now_ms)
+        if self._refreshes and self.gives_up and now_ms - self._refreshes[0][1] > GIVE_UP_MS:
+            self._refreshes.pop(0)[0].end(error=self._given_up("no broker answers"))
+        if self.exchange.has_silent:
+            return  # The driver closes these connections next, and new requests would be lost.
+        lanes: dict[tuple[int, PartitionApi], list[_Entry]] = {}
+        waiting, self._waiting = self._waiting, []
+        for entry in waiting:
+            if stopped := self._obstacle(entry):
+                entry.end(error=stopped)
+            elif entry.due_ms > now_ms or (broker := self._broker(entry)) == NO_LEADER:
+                self._waiting.append(entry)
+            else:
+                lanes.setdefault((broker, entry.api), []).append(entry)
+        for lane, entries in lanes.items():
+            left = entries
+            while left and self._in_flight.get(lane, 0) < IN_FLIGHT_MAX:
+                left = self._send(*lane, left)
+            self._waiting += left
+
+    def _described(self, _now_ms: int) -> None:
+        refreshes, self._refreshes = self._refreshes, []
+        for future, _ in refreshes:
+            future.end()
+
+    def _obstacle(self, entry: _Entry) -> Stopped | None:
+        topic = entry.tp.topic
+        view = self.exchange.topics[topic]
+        if view.error in DENIALS:
+            return self._refusal(entry.api, view.error)
+        if view.error and self.exchange.is_missing(view, self.now_ms):
+            return Stopped(f"the topic was deleted in {self.name}")
+        if not view.error and self._ids.setdefault(topic, TopicId(view.topic_id)) != view.topic_id:
+            return Stopped(f"the topic was deleted in {self.name}, and created again")
+        since_ms = entry.asked_ms
+        if entry.due_ms and self._failing_since_ms is not None:
+            since_ms = min(since_ms, self._failing_since_ms)
+        if self.gives_up and self.now_ms - since_ms > GIVE_UP_MS:
+            return self._given_up(entry.why)
+        return None
+
+    def _given_up(self, why: str) -> Stopped:
+        why = self.exchange.why_unreachable() or why
+        return Stopped(
+            f"{self.name} has not answered for {GIVE_UP_MS // 1000} s: {why}", self._hint
+        )
+
+    def _refusal(self, api: PartitionApi, code: int) -> Stopped:
+        if code in DENIALS:
+            return Stopped(f"{self.name} does not let this user {api.action}")
+        return Stopped(f"{self.name} answers {error_name(code)} to a request to {api.action}")
+
+    def _broker(self, entry: _Entry) -> int:
+        if entry.tp.topic not in self._ids:
+            return NO_LEADER
+        if not (group := entry.api.group):
+            return self.exchange.leader(entry.tp)
+        entry.why = f"no broker coordinates the group {group}"
+        if group not in self._coordinators:
+            self._coordinators[group] = NO_LEADER
+            self.start(self._find_coordinator(group), self.now_ms, None)
+        return self._coordinators[group]
+
+    def _find_coordinator(self, group: str) -> Operation[None]:
+        response = yield Ask(ANY, FindCoordinatorRequest(key=group), 3)
+        code = ErrorCode.NETWORK_EXCEPTION if response is None else response.error_code
+        if not code:
+            self._coordinators[group] = response.node_id
+            return
+        if response is not None:
+            self.exchange.try_another()
+        del self._coordinators[group]
+        failed = [entry for entry in self._waiting if entry.api.group == group]
+        self._waiting = [entry for entry in self._waiting if entry.api.group != group]
+        for entry in failed:
+            self._fail(entry, code, self.now_ms)
+
+    def _send(self, broker: int, api: PartitionApi, entries: list[_Entry]) -> list[_Entry]:
+        """Send one request, and return the entries that do not fit into it."""
+        sent: dict[TopicPartition, _Entry] = {}
+        left, size = [], 0
+        for entry in entries:
+            more = len(entry.argument) + PARTITION_BYTES if api is PRODUCE else 0
+            is_full = len(sent) >= api.partitions_max or size + more > self.produce_bytes_max
+            if entry.tp in sent or (sent and is_full):
+                left.append(entry)
+            else:
+                sent[entry.tp], size = entry, size + more
+        names: dict[str | bytes, str] = {self._ids[tp.topic]: tp.topic for tp in sent}
+        lane = (broker, api)
+        self._in_flight[lane] = self._in_flight.get(lane, 0) + 1
+
+        def done(response: Any, now_ms: int) -> None:
+            self._in_flight[lane] -= 1
+            self._learn_limit(size, is_answered=response is not None)
+            parts = {
+                (names.get(topic, topic), index): part
+                for topic, index, part in (() if response is None else api.parts(response))
+            }
+            code = getattr(response, "error_code", 0) or ErrorCode.NETWORK_EXCEPTION
+            for tp, entry in sent.items():
+                self._handle_part(entry, parts.get(tp), code, now_ms)
+
+        self.exchange.ask_leader(
+            broker if api.has_records else second_connection(broker),
+            () if api.group else list(sent),
+            api.build({tp: entry.argument for tp, entry in sent.items()}, self._ids),
+            min(api.version, FETCH_VERSION) if ZERO_TOPIC_ID in names else api.version,
+            done,
+            now_ms=self.now_ms,
+        )
+        return left
+
+    def _learn_limit(self, size: int, *, is_answered: bool) -> None:
+        """A broker closes the connection for a request that is too large, and gives no reason:
+        Kafka above `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka
+        client configurations", in its manual). A broker that dies looks the same, so the limit
+        stays near a size that has worked."""
+        if is_answered:
+            self._answered_bytes = max(self._answered_bytes, size)
+        elif size > (smaller := max(size // 2, self._answered_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
+            self.produce_bytes_max = min(self.produce_bytes_max, smaller)
+
+    def _handle_part(self, entry: _Entry, part: Any, code: int, now_ms: int) -> None:
+        """`code` is the error of the whole request, and counts if `part` is None."""
+        api = entry.api
+        code = code if part is None else part.error_code
+        if api is PRODUCE and code not in DENIALS:
+            first_ms, _, _ = self._unwritten.pop(entry.tp, (now_ms, now_ms, code))
+            if code in RETRIABLE:
+                self._unwritten[entry.tp] = (first_ms, now_ms, code)
+                self.exchange.refresh_soon(now_ms)
+            entry.end(part or PartitionProduceResponse(error_code=code))
+        elif api in FETCHES and not code and not _has_batch(part.records):
+            # The batch did not fit behind those of other partitions, so this one is first next.
+            entry.why = "its leader returns no records"
+            entry.due_ms = now_ms + PATIENCE.pause_ms(now_ms - entry.asked_ms)
+            self._waiting.insert(0, entry)
+        elif not code or (api in FETCHES and code == ErrorCode.OFFSET_OUT_OF_RANGE):
+            self._failing_since_ms = None
+            entry.end(part)
+        else:
+            self._fail(entry, code, now_ms)
+
+    def _fail(self, entry: _Entry, code: int, now_ms: int) -> None:
+        if code not in RETRIABLE:
+            entry.end(error=self._refusal(entry.api, code))
+            return
+        if self._coordinators.get(entry.api.group, NO_LEADER) != NO_LEADER:
+            del self._coordinators[entry.api.group]
+        if self._failing_since_ms is None:
+            self._failing_since_ms = now_ms
+        entry.why, entry.due_ms = f"it answers {error_name(code)}", now_ms + RETRY_MS
+        self._waiting.append(entry)
+        self.exchange.refresh_soon(now_ms)

@@ -1,0 +1,46 @@
+"""Lets an operation run others side by side, and limits how many do something at a time."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from typing import TypeVar
+
+from kcluster.client_core.admin import Future, Operation, Start
+
+T = TypeVar("T")
+
+
+def together(operations: Iterable[Operation[T]]) -> Operation[list[T]]:
+    """Run operations side by side, and return their results in order. When one raises an error,
+    this raises it, too, and the later ones go on."""
+    started, results = [], []
+    for operation in operations:
+        started.append((yield Start(operation)))
+    for running in started:
+        results.append((yield running))
+    return results
+
+
+class Semaphore:
+    """Runs at most `count` operations at a time. The others wait in the order of their arrival,
+    and must have no deadline."""
+
+    def __init__(self, count: int) -> None:
+        self._free = count
+        self._waiting: deque[Future[None]] = deque()
+
+    def run(self, operation: Operation[T]) -> Operation[T]:
+        if self._free:
+            self._free -= 1
+        else:
+            turn: Future[None] = Future()
+            self._waiting.append(turn)
+            yield turn
+        try:
+            return (yield from operation)
+        finally:
+            if self._waiting:
+                self._waiting.popleft().end()
+            else:
+                self._free += 1
