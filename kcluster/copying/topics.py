@@ -16,14 +16,12 @@ import msgspec
 from kcluster.client.admin import Admin
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation, Pause
-from kcluster.client_core.results import Config, Topic
+from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
 from kcluster.copying import settings
 from kcluster.copying.request import Request
 from kcluster.copying.settings import MIN_ISR, POLICY, RETENTION, Values
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.model import TopicPartition, counted, time_text
-from kcluster.wire.messages import create_topics as ct
-from kcluster.wire.messages import incremental_alter_configs as ac
 
 PROBE: Final = "kcluster-copy-defaults"
 """The name of a topic that is never created. Validating it shows the defaults of the target."""
@@ -113,7 +111,7 @@ class Topics:
             more = min(3, self._brokers)
             plan.notes.append(f"only 1 replica, as in the source; --replicas {more} gives more")
         try:
-            return _values(self._validate_new(plan, {}))
+            return self._validate_new(plan, {}).configs or {}
         except ApiError as error:
             if error.code not in (ErrorCode.POLICY_VIOLATION, ErrorCode.INVALID_REPLICATION_FACTOR):
                 raise
@@ -121,13 +119,13 @@ class Topics:
             result = self._validate_new(plan, {})
             plan.replicas = result.replication_factor
             plan.notes.append(f"the target refuses {refused}, and chooses: {_reason(error)}")
-            return _values(result)
+            return result.configs or {}
 
     @functools.cached_property
     def _defaults(self) -> Values:
         """The defaults of the target's topics; none if it does not tell them."""
         try:
-            return _values(self._validate_new(TopicPlan(PROBE, "", 1, -1, 0), {}))
+            return self._validate_new(TopicPlan(PROBE, "", 1, -1, 0), {}).configs or {}
         except ApiError as error:
             _raise_if_temporary(error)
             return {}
@@ -230,33 +228,12 @@ class Topics:
         elif self._request.is_partial:
             plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
 
-    def _validate_new(self, plan: TopicPlan, values: Values) -> ct.CreatableTopicResult:
-        topic = ct.CreatableTopic(
-            name=plan.name,
-            num_partitions=plan.partitions,
-            replication_factor=plan.replicas,
-            configs=[ct.CreatableTopicConfig(name=key, value=each) for key, each in values.items()],
-        )
-        request = ct.CreateTopicsRequest(
-            topics=[topic], timeout_ms=ops.ORDER_MS, validate_only=True
-        )
-        response = self._target.do(ops.ordered(request))
-        result: ct.CreatableTopicResult = response.topics[0]
-        ops.refuse(result.error_code, result.error_message)
-        return result
+    def _validate_new(self, plan: TopicPlan, values: Values) -> CreatedTopic:
+        topic = NewTopic(plan.name, plan.partitions, plan.replicas, values)
+        return self._target.do(ops.create_topics([topic], validate_only=True))[0]
 
     def _validate_change(self, plan: TopicPlan, values: Values) -> None:
-        resource = ac.AlterConfigsResource(
-            resource_type=ops.TOPIC,
-            resource_name=plan.name,
-            configs=[
-                ac.AlterableConfig(name=key, config_operation=ops.SET, value=value)
-                for key, value in values.items()
-            ],
-        )
-        request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=True)
-        [result] = self._target.do(ops.ordered(request)).responses
-        ops.refuse(result.error_code, result.error_message)
+        self._target.do(ops.alter_configs(plan.name, values, validate_only=True))
 
     # --- writing
 
@@ -270,14 +247,14 @@ class Topics:
             self._target.alter_configs(plan.name, plan.settings_during)
         if 0 < plan.partitions_before < plan.partitions:
             self._target.add_partitions(plan.name, plan.partitions)
-        self._target.do(_known(plan))
+        self._target.do(_wait_for_leaders(plan))
 
     def grow(self, plan: TopicPlan, count: int) -> None:
         """Give a topic the partitions that it has got in the source."""
         if len(self._target.topics([plan.name])[0].partitions) < count:
             self._target.add_partitions(plan.name, count)
         plan.partitions = count
-        self._target.do(_known(plan))
+        self._target.do(_wait_for_leaders(plan))
 
     def close(self, plan: TopicPlan) -> tuple[list[str], str]:
         """Give a topic its final settings, and retention only when it has all that protects its
@@ -378,7 +355,7 @@ def _refused(
     return refused
 
 
-def _known(plan: TopicPlan) -> Operation[None]:
+def _wait_for_leaders(plan: TopicPlan) -> Operation[None]:
     """Wait until the target names a leader for each partition of the topic."""
     partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
     while (yield from ops.led(partitions)) != partitions:
@@ -392,10 +369,6 @@ def _configs(admin: Admin, topic: str) -> list[Config] | None:
     except ApiError as error:
         _raise_if_temporary(error)
         return None
-
-
-def _values(result: ct.CreatableTopicResult) -> Values:
-    return {each.name: each.value for each in result.configs or () if each.value is not None}
 
 
 def _reason(error: ApiError) -> str:

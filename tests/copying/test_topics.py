@@ -81,7 +81,8 @@ class Cluster:
         if isinstance(request, ct.CreateTopicsRequest):
             self._check({x.name: x.value for x in request.topics[0].configs}, is_new=True)
             found = [ct.CreatableTopicConfigs(name=x, value=y) for x, y in self.defaults.items()]
-            return ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(configs=found)])
+            result = ct.CreatableTopicResult(name=request.topics[0].name, configs=found)
+            return ct.CreateTopicsResponse(topics=[result])
         if isinstance(request, dc.DescribeConfigsRequest):
             found = [dc.DescribeConfigsResourceResult(name=x.name, value=x.value) for x in shown]
             return dc.DescribeConfigsResponse(results=[dc.DescribeConfigsResult(configs=found)])
