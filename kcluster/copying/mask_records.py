@@ -13,7 +13,14 @@ from kcluster.copying.mask_rules import INTEGER, FieldPath, MaskRule
 from kcluster.copying.mask_search import Search, Way, into_field, is_nested
 from kcluster.copying.pseudonyms import Pseudonyms
 from kcluster.errors import UsageError
-from kcluster.registry.values import KEY_HEADER, VALUE_HEADER, Decoded, Undecodable, Values
+from kcluster.registry.values import (
+    KEY_HEADER,
+    VALUE_HEADER,
+    Decoded,
+    SchemaMismatch,
+    Undecodable,
+    Values,
+)
 from kcluster.schemas import json_text
 from kcluster.schemas.schema import InvalidValue
 from kcluster.wire.records import Header, Record
@@ -102,8 +109,7 @@ class RecordMasker(FieldMasker):
         try:
             found = self._values.decode(content, headers, is_key=is_key) if self._values else None
         except Undecodable as error:
-            # What follows the colon can quote the record.
-            why = str(error).partition(":")[0] if "does not fit" in str(error) else str(error)
+            why = error.summary if isinstance(error, SchemaMismatch) else str(error)
             raise Unmaskable(why, hint) from None
         header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER)
         if found or not (content[0] == 0 or header):

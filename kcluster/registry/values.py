@@ -54,6 +54,14 @@ class Undecodable(KclusterError):
     """Bytes name a schema, but cannot be decoded. The message says why."""
 
 
+class SchemaMismatch(Undecodable):
+    """Bytes do not fit the schema that they name. The message can quote them; `summary` cannot."""
+
+    def __init__(self, id: int | str, error: InvalidValue) -> None:
+        self.summary = printable(f"it does not fit schema {id}")
+        super().__init__(f"{self.summary}: {printable(str(error))}")
+
+
 class SchemaUnavailable(Undecodable):
     """The registry may have the schema, but it has failed or refused, or was not asked."""
 
@@ -152,7 +160,7 @@ class Values:
         try:
             return Decoded(schema.decode(data), schema, id, data, prefix, path)
         except InvalidValue as error:
-            raise Undecodable(printable(f"it does not fit schema {id}: {error}")) from None
+            raise SchemaMismatch(id, error) from None
 
     def _schema(self, id: int | str, *, is_key: bool) -> Schema:
         known, now = self._known.get(id), self._clock()
