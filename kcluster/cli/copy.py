@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -85,35 +85,25 @@ def copy(
     kcluster copy --to kafka-1:9092 --to-config admin.properties --acls --follow
     """
     from kcluster.cli import copy_report, waiting
-    from kcluster.cli.load import interrupts
     from kcluster.copying.request import Request
-    from kcluster.copying.run import Copy
-    from kcluster.copying.task import Selection
+    from kcluster.copying.run import copy_topics
 
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
         raise InvalidInput("a copy needs a second cluster", why, EXAMPLE)
-    if strict and mask is None:
-        why = "it checks the rules of masks, and without rules all records are copied unmasked"
-        raise InvalidInput("--strict needs --mask", why, "--mask FILE --strict")
-    selection = Selection(
-        last,
-        None if since is None else _time_ms(since),
-        frozenset(map(os.fsencode, key or ())),
-        None if sample is None else quantities.percentage(sample, "--sample", "--sample 1%"),
-    )
-    settings = options.settings(config)
-    request = Request(
+    request = Request.of(
         topics or (),
-        selection,
-        since or "",
-        mask,
-        replicas,
-        settings,
-        acls,
-        follow,
-        is_strict=strict,
-        has_schemas=not no_schemas,
+        last=last,
+        since=since,
+        keys=list(map(os.fsencode, key or ())),
+        sample=None if sample is None else quantities.percentage(sample, "--sample", "--sample 1%"),
+        mask=mask,
+        strict=strict,
+        schemas=not no_schemas,
+        replicas=replicas,
+        config=options.settings(config),
+        acls=acls,
+        follow=follow,
     )
     is_json = output_format is Format.JSON
     with waiting.shown(), _with_our_options():
@@ -122,15 +112,12 @@ def copy(
         if to_registry and one.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
             raise InvalidInput("--to-registry needs --from-registry", why)
-        with Copy(one, other, request) as whole:
-            plan, result = whole.plan, None
-            if is_json:
-                copy_report.note_warnings(plan)
-            else:
-                copy_report.show_plan(plan, one.name, other.name, request)
-            if not (dry_run or plan.refusals):
-                with interrupts() as ended, copy_report.Meter(ended.is_set, follow) as meter:
-                    result = whole.carry_out(meter)
+        show_plan = partial(
+            copy_report.show_plan, source=one.name, target=other.name, request=request
+        )
+        meter = copy_report.Meter(copy_report.note_warnings if is_json else show_plan, follow)
+        report = copy_topics(one, other, request, dry_run=dry_run, watcher=meter)
+    plan, result = report.plan, report.result
     if is_json:
         sides = {"source": one.name, "target": other.name}
         output.json({"schema": 1, **sides, "plan": plan, "result": result})
@@ -157,14 +144,6 @@ def _with_our_options() -> Iterator[None]:
         if re.match("--(tls|ca|user|password-file|client-config|registry-)", error.hint):
             error.hint = "the settings of TLS and the sign-in in --from-config or --to-config FILE"
         raise
-
-
-def _time_ms(text: str) -> int:
-    from kcluster.client.positions import position
-
-    if text.startswith("@"):
-        return position(text, "--since @2026-01-31T12:00").value
-    return max(0, int(time.time() * 1000) - quantities.milliseconds(text))
 
 
 def _side(flag: str, name: str | None, file: str | None, url: str | None, cluster: str) -> Side:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import sys
+import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Self
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
 
 from kcluster.cli import output
+from kcluster.cli.load import interrupts
+from kcluster.copying.report import Plan, Problem, Result, Watcher
 from kcluster.copying.request import Request
-from kcluster.copying.run import Plan, Problem, Result, Watcher
 from kcluster.copying.task import Progress
 from kcluster.errors import UsageError
 from kcluster.model import counted, first_names, printable
@@ -109,27 +112,34 @@ def _some(names: Sequence[str]) -> str:
 
 
 class Meter(Watcher):
-    """Prints progress and rate on standard error."""
+    """Prints the plan, and progress and rate on standard error. Ctrl-C ends the copy."""
 
-    def __init__(self, is_interrupted: Callable[[], bool], follows: bool) -> None:
-        self._is_interrupted, self._follows = is_interrupted, follows
+    def __init__(self, show_plan: Callable[[Plan], None], follows: bool) -> None:
+        self._show_plan, self._follows = show_plan, follows
+        self._interrupted = threading.Event()
         self._is_ending = False
         self._is_terminal = sys.stderr.isatty()
         self._every_s = LIVE_S if self._is_terminal else LOGGED_S
-        self._shown_at = time.monotonic()
-        self._began = self._shown_at
-        self._shown = Progress(0, 0, 0, 0)
-        self._latest, self._latest_at = self._shown, self._began
+        self._shown_at = self._latest_at = 0.0
+        self._shown = self._latest = Progress(0, 0, 0, 0)
 
-    def __enter__(self) -> Self:
-        return self
+    def planned(self, plan: Plan) -> None:
+        self._show_plan(plan)
 
-    def __exit__(self, kind: object, *_: object) -> None:
-        self._erase()
-        if kind is KeyboardInterrupt:
-            output.note(INTERRUPTED)
-        elif self._latest.records and not self._follows:
-            took_s = self._latest_at - self._began
+    @contextmanager
+    def writing(self) -> Iterator[None]:
+        self._shown_at = began = time.monotonic()
+        with interrupts() as self._interrupted:
+            try:
+                yield
+            except KeyboardInterrupt:
+                self._erase()
+                output.note(INTERRUPTED)
+                raise
+            finally:
+                self._erase()
+        if self._latest.records and not self._follows:
+            took_s = self._latest_at - began
             rate = _rate(self._latest, Progress(0, 0, 0, 0), took_s)
             output.note(f"the records took {output.duration(1000 * took_s)}: {rate}")
 
@@ -143,7 +153,7 @@ class Meter(Watcher):
             self._shown = progress
 
     def compared(self, progress: Progress) -> None:
-        if self._is_interrupted() and not self._follows:
+        if self._interrupted.is_set() and not self._follows:
             raise KeyboardInterrupt
         if time.monotonic() - self._shown_at >= self._every_s:
             self._print(f"{_percent(progress)} compared")
@@ -153,7 +163,7 @@ class Meter(Watcher):
         output.note(f"{problem.subject}: {problem.text}")
 
     def wants_end(self) -> bool:
-        if self._is_interrupted() and not self._is_ending:
+        if self._interrupted.is_set() and not self._is_ending:
             self._is_ending = True
             self._erase()
             output.note("ending the copy; another Ctrl-C stops it at once")

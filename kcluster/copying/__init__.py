@@ -1,10 +1,13 @@
-"""Copies topics between any two Kafka clusters, for `kcluster copy`. It only reads the source.
+"""Copies topics between any two Kafka clusters, for `kcluster copy` and `Cluster.copy`.
+
+A copy only reads the source.
 
 task        what is copied of each topic, and how far it has come
 
 The whole copy
 run         the plan, and the order of the steps: begin here
 request     the two clusters, and the options
+report      the plan, the progress and the result
 topics      creates and alters the topics of the target; `settings` chooses their settings
 groups      the committed offsets of consumer groups
 transactions

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
+from kcluster import quantities
 from kcluster.client.connect import Target
+from kcluster.client.positions import position
+from kcluster.client.security import ClientSecurity
+from kcluster.config.values import texts
 from kcluster.copying.task import Selection
-from kcluster.registry.client import RegistryClient
+from kcluster.errors import ArgumentError, InvalidInput
+from kcluster.registry.client import RegistryClient, local_registry
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +29,21 @@ class Side:
     options: str = ""
     """The options with which other commands reach this cluster, such as "-c prod". A hint always
     has them, because the cluster of a command without them may be the source."""
+
+    @staticmethod
+    def of(
+        name: str, security: ClientSecurity | str | None = None, registry: str | None = None
+    ) -> Side:
+        """The cluster at "host:port,...", or the local one with this name. `registry` is a URL; the
+        registry of a local cluster is found without it."""
+        client = RegistryClient(registry) if registry else None
+        if ":" in name:
+            return Side(
+                name.split(",", maxsplit=1)[0], Target(name, None, security), client, f"-b {name}"
+            )
+        return Side(
+            name, Target(None, name, security), client or local_registry(name), f"-c {name}"
+        )
 
     def hint(self, command: str) -> str:
         """A command for this cluster, such as "topic ls"; "" if the options are not known."""
@@ -48,6 +70,45 @@ class Request:
     has_schemas: bool = True
     """Whether schemas are copied. Masks use the registry of the source in any case."""
 
+    @staticmethod
+    def of(
+        topics: Iterable[str] = (),
+        *,
+        last: int | None = None,
+        since: str | None = None,
+        keys: Iterable[bytes] = (),
+        sample: float | None = None,
+        mask: str | Path | None = None,
+        strict: bool = False,
+        schemas: bool = True,
+        replicas: int | None = None,
+        config: Mapping[str, Any] | None = None,
+        acls: bool = False,
+        follow: bool = False,
+    ) -> Request:
+        """Make a request of the options of `kcluster copy`. `sample` is a share of 1, and `config`
+        has the settings of -X. Raises UsageError for a wrong value."""
+        if strict and mask is None:
+            why = "it checks the rules of masks, and without rules all records are copied unmasked"
+            raise InvalidInput("--strict needs --mask", why, "--mask FILE --strict")
+        for name, count in (("last", last), ("replicas", replicas)):
+            if count is not None and count < 1:
+                raise ArgumentError(f"{name} must be at least 1, not {count}")
+        if sample is not None and not 0 < sample <= 1:
+            raise ArgumentError(f"sample must be above 0 and at most 1, not {sample}")
+        return Request(
+            list(topics),
+            Selection(last, None if since is None else _time_ms(since), frozenset(keys), sample),
+            since or "",
+            None if mask is None else Path(mask),
+            replicas,
+            texts(config),
+            acls,
+            follow,
+            strict,
+            schemas,
+        )
+
     @property
     def is_partial(self) -> bool:
         return self.selection != Selection()
@@ -60,3 +121,9 @@ class Request:
         words = [f"--{name} {value}" for name, value in given.items() if value is not None]
         words += [f"--key {key.decode(errors='backslashreplace')}" for key in sorted(chosen.keys)]
         return " ".join(words + ([f"--sample {chosen.sample * 100:g}%"] if chosen.sample else []))
+
+
+def _time_ms(text: str) -> int:
+    if text.startswith("@"):
+        return position(text, "--since @2026-01-31T12:00").value
+    return max(0, int(time.time() * 1000) - quantities.milliseconds(text))

@@ -1,9 +1,6 @@
 """A whole copy, without a terminal.
 
-    source, target = Side("prod", Target("prod:9092")), Side("dev", Target(cluster="dev"))
-    with Copy(source, target, Request(["orders"])) as copy:
-        print(copy.plan)            # nothing has been written so far
-        result = copy.carry_out()
+    report = copy_topics(Side.of("prod:9092"), Side.of("dev"), Request.of("orders", last=10_000))
 
 The order is: schemas, topics without retention, records, comparison, offsets of groups, the real
 settings of the topics, ACLs. Each step can be repeated, so the same request goes on after an
@@ -18,15 +15,13 @@ import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, Self
 
-import msgspec
-
 from kcluster import clock
 from kcluster.client.admin import admin_for
 from kcluster.client_core.results import Topic
 from kcluster.copying import groups, rights, transactions
-from kcluster.copying.groups import GroupResult
 from kcluster.copying.masks import Doubt, Masks
 from kcluster.copying.records import RecordCopy
+from kcluster.copying.report import Plan, Problem, Report, Result, Watcher
 from kcluster.copying.request import Request, Side
 from kcluster.copying.resuming import DELETE_IT
 from kcluster.copying.schema_follower import SchemaFollower
@@ -49,59 +44,27 @@ STEP_MS: Final = 200
 NAMED_MAX: Final = 8
 """A note names at most so many groups."""
 
-LOOK_AGAIN_S: Final = 5.0
+SYNC_S: Final = 5.0
 """How often a copy that follows looks for new topics, partitions, schemas and group offsets."""
 
 
-class Problem(msgspec.Struct, frozen=True):
-    subject: str
-    """A topic, a partition, a group, or a part of the copy such as "schemas"."""
-    text: str
-    hint: str = ""
-
-
-class Plan(msgspec.Struct):
-    topics: list[TopicPlan] = []
-    groups: list[str] = []
-    schemas: list[str] = []
-    masks: list[str] = []
-    """`schemas` and `masks` are sentences."""
-    acls: int | None = None
-    """The number of ACLs; None if they are not copied."""
-    users_to_create: list[str] = []
-    notes: list[Problem] = []
-    """What is left out, apart from the notes of the topics."""
-    refusals: list[Problem] = []
-    """If the plan has a refusal, the copy writes nothing."""
-
-
-class Result(msgspec.Struct):
-    is_complete: bool = False
-    """False if the copy was interrupted."""
-    records: int = 0
-    bytes: int = 0
-    """`records` and `bytes` count what this run has written."""
-    groups: list[GroupResult] = []
-    notes: list[Problem] = []
-    differences: list[Problem] = []
-
-
-class Watcher:
-    """A watcher gets the progress of a copy, and can end it. Subclasses override its methods."""
-
-    def copied(self, progress: Progress) -> None:
-        """The copy calls this several times a second while it writes records."""
-
-    def compared(self, progress: Progress) -> None:
-        """The copy calls this while it compares both sides."""
-
-    def note(self, problem: Problem) -> None:
-        """Something has happened that should be known before the end."""
-
-    def wants_end(self) -> bool:
-        """Once this is true, a copy that follows and has caught up completes. Any other copy saves
-        its position and returns."""
-        return False
+def copy_topics(
+    source: Side,
+    target: Side,
+    request: Request,
+    *,
+    dry_run: bool = False,
+    watcher: Watcher | None = None,
+) -> Report:
+    """Plan a copy, and carry it out unless `dry_run` is set or the plan has a refusal. Raises
+    UsageError when a cluster cannot be reached or refuses a request."""
+    watcher, result = watcher or Watcher(), None
+    with Copy(source, target, request) as copy:
+        watcher.planned(copy.plan)
+        if not (dry_run or copy.plan.refusals):
+            with watcher.writing():
+                result = copy.carry_out(watcher)
+    return Report(copy.plan, result)
 
 
 class Copy:
@@ -113,7 +76,7 @@ class Copy:
         self.plan = Plan()
         self._result = Result()
         self._watcher = Watcher()
-        self._told: set[Problem] = set()
+        self._notified: set[Problem] = set()
         self._refused_topics: dict[str, list[Problem]] = {}
         """Why topics that have appeared in the source since the plan are not copied."""
         self._held_back: set[tuple[TopicPartition, int]] = set()
@@ -298,8 +261,7 @@ class Copy:
     def carry_out(self, watcher: Watcher | None = None) -> Result:
         """Write what the plan says. Raises UsageError if it has refusals."""
         if self.plan.refusals:
-            first = self.plan.refusals[0]
-            raise UsageError("nothing was copied", f"{first.subject}: {first.text}", first.hint)
+            raise self.plan.refusals[0].error(UsageError, "nothing was copied")
         self._watcher = watcher or self._watcher
         with _explained("the copy has stopped; the same command goes on with it"):
             if self._schemas is not None:
@@ -316,7 +278,7 @@ class Copy:
     def _follow(self) -> bool:
         """Copy until the watcher wants the end. Returns whether the copy had caught up by then."""
         has_caught_up, due = False, 0.0
-        with SchemaFollower(self._schemas, LOOK_AGAIN_S) as schemas:
+        with SchemaFollower(self._schemas, SYNC_S) as schemas:
             while not self._watcher.wants_end():
                 with self._records(self.plan.topics, follows=True) as records:
                     for _ in self._steps(records):
@@ -326,33 +288,33 @@ class Copy:
                         if self._watcher.wants_end():
                             break
                         if clock.monotonic() >= due:
-                            has_new_topics = self._look_again(records, schemas)
-                            due = clock.monotonic() + LOOK_AGAIN_S
+                            has_new_topics = self._sync_metadata(records, schemas)
+                            due = clock.monotonic() + SYNC_S
                             if has_new_topics:
                                 break
                         if records.is_caught_up:
-                            self._tell_caught_up(records)
+                            self._report_caught_up(records)
                     records.finish()
         return has_caught_up
 
-    def _tell_caught_up(self, records: RecordCopy) -> None:
+    def _report_caught_up(self, records: RecordCopy) -> None:
         """Users stop their programs when they read that all records are copied."""
         held_back = records.held_back
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
             for each in transactions.findings(self._source, self._from, new, is_held_back=True):
-                self._tell(self._problem(each))
+                self._notify(self._problem(each))
         if not held_back:
             copied = "those of the other partitions" if records.stopped else "all"
-            self._tell(Problem("records", f"{copied} are copied, and new ones follow"))
+            self._notify(Problem("records", f"{copied} are copied, and new ones follow"))
 
-    def _look_again(self, records: RecordCopy, schemas: SchemaFollower) -> bool:
+    def _sync_metadata(self, records: RecordCopy, schemas: SchemaFollower) -> bool:
         """Copy what is new apart from records. Returns whether the plan has got more topics."""
         count = len(self.plan.topics)
         if error := schemas.error:
-            self._tell(Problem("schemas", f"{error.what}: {error.why}"))
+            self._notify(Problem("schemas", f"{error.what}: {error.why}"))
         for each in self._schema_notes():
-            self._tell(each)
+            self._notify(each)
         try:
             self._add_new()
             records.refresh()
@@ -368,7 +330,7 @@ class Copy:
             plan = planned.get(topic.name)
             if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
                 self._topics.grow(plan, len(topic.partitions))
-                self._tell(Problem(plan.name, f"it has {counted(plan.partitions, 'partition')}"))
+                self._notify(Problem(plan.name, f"it has {counted(plan.partitions, 'partition')}"))
             elif plan is None and not (self._request.topics or is_internal(topic)):
                 self._add_topic(topic)
 
@@ -378,14 +340,14 @@ class Copy:
         [plan], refusals = self._plan_topics([topic], there, warnings)
         self._refused_topics[topic.name] = refusals
         for each in refusals:
-            self._tell(Problem(each.subject, f"this new topic is not copied: {each.text}"))
+            self._notify(Problem(each.subject, f"this new topic is not copied: {each.text}"))
         if not refusals:
             unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
             self._topics.open(plan)
             self.plan.topics.append(plan)
             texts = (f"this new topic is copied, too{unmasked}", *plan.notes)
             for each in (*(Problem(plan.name, text) for text in texts), *warnings):
-                self._tell(each)
+                self._notify(each)
 
     def _complete(self) -> None:
         """Copy up to the present ends, and do everything that comes after the records."""
@@ -434,7 +396,7 @@ class Copy:
                 Progress(result.records, result.bytes, now.offsets_done, now.offsets_total)
             )
             for each in (*records.stopped, *records.gaps):
-                self._tell(self._problem(each))
+                self._notify(self._problem(each))
             yield
 
     def _write_schemas(self) -> list[Problem]:
@@ -452,7 +414,7 @@ class Copy:
 
     def _write_groups(self, records: RecordCopy) -> None:
         if not self._request.is_partial:
-            now = self._read_groups(self._tell)
+            now = self._read_groups(self._notify)
             self._result.groups = groups.write(self._target, records.translate, now)
 
     def _close_topics(self) -> None:
@@ -485,13 +447,13 @@ class Copy:
         return Problem(str(finding.tp), finding.text, hint)
 
     def _differs(self, problem: Problem) -> None:
-        if problem not in self._told:
+        if problem not in self._notified:
             self._result.differences.append(problem)
-        self._tell(problem)
+        self._notify(problem)
 
-    def _tell(self, problem: Problem) -> None:
-        if problem not in self._told:
-            self._told.add(problem)
+    def _notify(self, problem: Problem) -> None:
+        if problem not in self._notified:
+            self._notified.add(problem)
             self._watcher.note(problem)
 
 

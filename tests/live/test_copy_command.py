@@ -15,8 +15,9 @@ import pytest
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.client.connect import Target
 from kcluster.copying import partition, rights, run
+from kcluster.copying.report import Problem, Result, Watcher
 from kcluster.copying.request import Request, Side
-from kcluster.copying.run import Copy, Problem, Result, Watcher
+from kcluster.copying.run import Copy
 from kcluster.copying.task import Progress
 from kcluster.registry.client import Entry, local_registry
 from kcluster.supervisor_client.find import saved_file
@@ -357,7 +358,7 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
     tmp_path: Path,
     is_strict: bool,
 ) -> None:
-    monkeypatch.setattr(run, "LOOK_AGAIN_S", 0)
+    monkeypatch.setattr(run, "SYNC_S", 0)
     source, first, new = own_cluster("copy-masked", brokers=1), f"a{is_strict}", f"b{is_strict}"
     write(source.name, source.topic(first, partitions=2), range(2))
     (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
@@ -376,7 +377,7 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
 def test_a_registry_that_does_not_answer_holds_up_no_record(
     prod: Admin, laptop: Admin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(run, "LOOK_AGAIN_S", 0.01)
+    monkeypatch.setattr(run, "SYNC_S", 0.01)
     name, one, other = filled(prod), Direct(), Direct()
     other.url = "http://other.invalid"
     asked, answers, ask = threading.Event(), threading.Event(), one.ask
@@ -419,7 +420,7 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
     own_cluster: Callable[..., LiveCluster], laptop: Admin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """New partitions are copied (kafka-dev#91)."""
-    monkeypatch.setattr(run, "LOOK_AGAIN_S", 0)
+    monkeypatch.setattr(run, "SYNC_S", 0)
     source = own_cluster("copy-growing", brokers=1, options={"offsets.topic.num.partitions": "1"})
     source.topic("grows", partitions=2)
     write(source.name, "grows", range(2))

@@ -1,0 +1,71 @@
+"""The method of `Cluster` that copies topics from or to another cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Protocol
+
+from kcluster.client.arguments import Arguments
+from kcluster.cluster.running import RunningCluster
+from kcluster.errors import ArgumentError
+
+if TYPE_CHECKING:
+    from kcluster.client.security import ClientSecurity
+    from kcluster.copying.report import Report
+
+
+class NamedCluster(Protocol):
+    """A `Cluster` or an `AsyncCluster`."""
+
+    @property
+    def name(self) -> str: ...
+
+
+class CopyMethods(RunningCluster):
+    def copy(
+        self,
+        /,
+        topics: str | Iterable[str] = (),
+        *,
+        source: str | NamedCluster | None = None,
+        target: str | NamedCluster | None = None,
+        security: ClientSecurity | str | None = None,
+        registry: str | None = None,
+        follow_until: Callable[[], bool] | None = None,
+        dry_run: bool = False,
+        check: bool = True,
+        **options: Any,
+    ) -> Report:
+        """Copy topics from `source` into this cluster, or from this cluster to `target`, as
+        `kcluster copy` does. Without `topics`, all are copied except internal ones.
+
+        The other cluster is a `Cluster`, the name of a local one, or "host:port,...". `security`
+        has its settings for TLS and authentication, or names a properties file, and `registry` is
+        the URL of its schema registry. With `follow_until`, new records are copied until that
+        function returns true. The `options` are those of the command: `last`, `since`, `keys`,
+        `sample`, `mask`, `strict`, `schemas`, `replicas`, `config` and `acls`.
+
+        Returns the plan and the result. Raises UsageError if a cluster fails or the plan has a
+        refusal, and CheckFailed if the clusters differ afterwards. With `check=False`, refusals
+        and differences only stand in the report."""
+        from kcluster.copying import report, request, run  # noqa: PLC0415 - rarely needed
+
+        other = target if source is None else source
+        if other is None or not (source is None or target is None):
+            raise ArgumentError("copy needs either source or target; this cluster is the other one")
+        _, options = Arguments(request.Request.of, "copy", has_self=False).taken(
+            (), {"topics": topics, **options}
+        )
+        if "follow" in options:
+            raise ArgumentError("copy has follow_until in place of follow")
+        wanted = request.Request.of(follow=follow_until is not None, **options)
+        ours = request.Side.of(self.name)
+        theirs = request.Side.of(
+            other if isinstance(other, str) else other.name, security, registry
+        )
+        sides = (ours, theirs) if source is None else (theirs, ours)
+        watcher = report.Watcher(follow_until)
+        copied = run.copy_topics(*sides, wanted, dry_run=dry_run, watcher=watcher)
+        if check:
+            copied.check()
+        return copied
