@@ -14,6 +14,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     clients       its methods about clients and users
     breaking      its methods that break and repair it
     waiting       its methods that wait for a state
+    copying       its method that copies topics from or to another cluster
     running       what these methods share: connections to the processes, and the state
     topic         Topic: writes and reads the records of one topic
     security      users, ACLs and certificates

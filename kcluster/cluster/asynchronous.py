@@ -217,6 +217,7 @@ class AsyncCluster:
     start = _of_cluster(Cluster.start)
     resume = _of_cluster(Cluster.resume)
     chaos = _of_cluster(Cluster.chaos)
+    copy = _of_cluster(Cluster.copy)
     reset = _of_cluster(Cluster.reset)
     advance = _of_cluster(Cluster.advance)
     clean_up = _of_cluster(Cluster.clean_up)

@@ -15,6 +15,7 @@ from kcluster.client.arguments import checked
 from kcluster.cluster import security, unclosed
 from kcluster.cluster.breaking import BreakingMethods
 from kcluster.cluster.clients import ClientMethods
+from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.reset import reset, topic_exists
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
@@ -38,7 +39,7 @@ LINES: Final = msgspec.json.Decoder(c.Line)
 _numbers = itertools.count(1)
 
 
-class Cluster(ClientMethods, BreakingMethods, WaitingMethods):
+class Cluster(ClientMethods, BreakingMethods, WaitingMethods, CopyMethods):
     """A cluster of this program. It runs when the constructor returns. It ends with `close`, at the
     end of a `with` block, or when this process ends in any way. Its data is then deleted, unless
     `directory` was given.

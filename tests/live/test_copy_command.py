@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import json
 import threading
@@ -12,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from kcluster import AsyncCluster, Cluster
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.client.connect import Target
 from kcluster.copying import partition, rights, run
@@ -19,6 +21,7 @@ from kcluster.copying.report import Problem, Result, Watcher
 from kcluster.copying.request import Request, Side
 from kcluster.copying.run import Copy
 from kcluster.copying.task import Progress
+from kcluster.errors import ArgumentError, CheckFailed, UsageError
 from kcluster.registry.client import Entry, local_registry
 from kcluster.supervisor_client.find import saved_file
 from tests.copying.test_schemas import Direct
@@ -467,3 +470,31 @@ def test_registries_are_found_and_an_id_that_is_taken_is_refused_before_anything
     ok("forget", "-c", "copy-saved")
     for each in (one, taken, free):
         each.close()
+
+
+def test_a_cluster_of_a_program_copies_in_both_directions_and_raises_what_is_wrong(
+    prod: Admin, laptop: Admin
+) -> None:
+    topic = filled(prod)
+    with Cluster(1, {"offsets.topic.num.partitions": 1}) as cluster:
+        assert cluster.copy(topic, source=PROD, dry_run=True).result is None
+        report = cluster.copy(topic, source=PROD, keys=["1", b"2"], config={"retention.ms": -1})
+        assert report.result and report.result.records == 2
+        with pytest.raises(UsageError, match="nothing was copied"):
+            cluster.copy(topic, source=PROD, last=1)
+        assert cluster.copy(topic, source=PROD, last=1, check=False).plan.refusals
+        with pytest.raises(UsageError, match="before it had caught up"):
+            cluster.copy(topic, target=LAPTOP, follow_until=lambda: True)
+        for same in (cluster, cluster.bootstrap):
+            with pytest.raises(UsageError, match="the same cluster"):
+                cluster.copy(topic, source=same)
+        with AsyncCluster.of(cluster) as later:
+            asyncio.run(later.copy([topic], target=LAPTOP))
+        assert records(LAPTOP, topic) == records(cluster.name, topic)
+        laptop.delete_records({TopicPartition(topic, 0): 1})
+        with pytest.raises(CheckFailed):
+            cluster.copy(topic, target=LAPTOP)
+        wrong: dict[str, Any]
+        for wrong in ({"target": LAPTOP}, {"last": 0}, {"sample": 5}, {"since": 5}):
+            with pytest.raises(ArgumentError):
+                cluster.copy(topic, source=PROD, **wrong)
