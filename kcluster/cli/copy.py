@@ -91,7 +91,7 @@ def copy(
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
         raise InvalidInput("a copy needs a second cluster", why, EXAMPLE)
-    request = Request.of(
+    request = Request(
         topics or (),
         last=last,
         since=since,

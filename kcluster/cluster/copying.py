@@ -53,12 +53,12 @@ class CopyMethods(RunningCluster):
         other = target if source is None else source
         if other is None or not (source is None or target is None):
             raise ArgumentError("copy needs either source or target; this cluster is the other one")
-        _, options = Arguments(request.Request.of, "copy", has_self=False).taken(
+        _, options = Arguments(request.Request, "copy", has_self=False).taken(
             (), {"topics": topics, **options}
         )
         if "follow" in options:
             raise ArgumentError("copy has follow_until in place of follow")
-        wanted = request.Request.of(follow=follow_until is not None, **options)
+        wanted = request.Request(follow=follow_until is not None, **options)
         ours = request.Side.of(self.name)
         theirs = request.Side.of(
             other if isinstance(other, str) else other.name, security, registry

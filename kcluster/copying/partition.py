@@ -68,7 +68,7 @@ class PartitionCopy:
         self.records = self.bytes = 0
         self.stopped: Finding | None = None
         self.is_ending = False
-        """When this is true, the work ends after the batch that is in flight."""
+        """When this is true, the copy ends after the batch that is in flight."""
         self.is_certain = False
         """Whether the last pair is known to be at the end of the target."""
         self._target_end = 0

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
-from typing import Any
 
 from kcluster import quantities
 from kcluster.client.connect import Target
 from kcluster.client.positions import position
 from kcluster.client.security import ClientSecurity
-from kcluster.config.values import texts
 from kcluster.copying.task import Selection
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry
@@ -50,64 +48,45 @@ class Side:
         return f"kcluster {command} {self.options}" if self.options else ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Request:
+    """The options of `kcluster copy`. The constructor raises UsageError for a wrong value."""
+
     topics: Sequence[str] = ()
     """If this is empty, all topics except internal ones are copied."""
-    selection: Selection = field(default_factory=Selection)
-    since: str = ""
+    _: KW_ONLY
+    last: int | None = None
+    since: str | None = None
     """The time as it was given, such as 1h. Unlike `Selection.since_ms`, it is the same when a copy
     goes on after an interruption."""
-    mask: Path | None = None
+    keys: Sequence[bytes] = ()
+    sample: float | None = None
+    """`Selection` describes `last`, `keys` and `sample`."""
+    mask: str | Path | None = None
+    strict: bool = False
+    """Whether each doubt about the masks refuses the copy, and not only a likely mistake."""
+    schemas: bool = True
+    """Whether schemas are copied. Masks use the registry of the source in any case."""
     replicas: int | None = None
     """The replication factor of new topics. With None, they get that of the source."""
-    settings: Mapping[str, str] = field(default_factory=dict)
-    """The topics of the target get these in place of the values of the source."""
-    has_acls: bool = False
-    follows: bool = False
-    is_strict: bool = False
-    """Whether each doubt about the masks refuses the copy, and not only a likely mistake."""
-    has_schemas: bool = True
-    """Whether schemas are copied. Masks use the registry of the source in any case."""
+    config: Mapping[str, str] = field(default_factory=dict)
+    """The topics of the target get these settings in place of the values of the source."""
+    acls: bool = False
+    follow: bool = False
+    selection: Selection = field(init=False)
 
-    @staticmethod
-    def of(
-        topics: Iterable[str] = (),
-        *,
-        last: int | None = None,
-        since: str | None = None,
-        keys: Iterable[bytes] = (),
-        sample: float | None = None,
-        mask: str | Path | None = None,
-        strict: bool = False,
-        schemas: bool = True,
-        replicas: int | None = None,
-        config: Mapping[str, Any] | None = None,
-        acls: bool = False,
-        follow: bool = False,
-    ) -> Request:
-        """Make a request of the options of `kcluster copy`. `sample` is a share of 1, and `config`
-        has the settings of -X. Raises UsageError for a wrong value."""
-        if strict and mask is None:
+    def __post_init__(self) -> None:
+        if self.strict and self.mask is None:
             why = "it checks the rules of masks, and without rules all records are copied unmasked"
             raise InvalidInput("--strict needs --mask", why, "--mask FILE --strict")
-        for name, count in (("last", last), ("replicas", replicas)):
+        for name, count in (("last", self.last), ("replicas", self.replicas)):
             if count is not None and count < 1:
                 raise ArgumentError(f"{name} must be at least 1, not {count}")
-        if sample is not None and not 0 < sample <= 1:
-            raise ArgumentError(f"sample must be above 0 and at most 1, not {sample}")
-        return Request(
-            list(topics),
-            Selection(last, None if since is None else _time_ms(since), frozenset(keys), sample),
-            since or "",
-            None if mask is None else Path(mask),
-            replicas,
-            texts(config),
-            acls,
-            follow,
-            strict,
-            schemas,
-        )
+        if self.sample is not None and not 0 < self.sample <= 1:
+            raise ArgumentError(f"sample must be above 0 and at most 1, not {self.sample}")
+        since_ms = None if self.since is None else _time_ms(self.since)
+        selection = Selection(self.last, since_ms, frozenset(self.keys), self.sample)
+        object.__setattr__(self, "selection", selection)
 
     @property
     def is_partial(self) -> bool:
@@ -117,7 +96,7 @@ class Request:
     def label(self) -> str:
         """The options that select records, the same for all orders in which they can be given."""
         chosen = self.selection
-        given = {"last": chosen.last, "since": self.since or chosen.since_ms}
+        given = {"last": chosen.last, "since": self.since}
         words = [f"--{name} {value}" for name, value in given.items() if value is not None]
         words += [f"--key {key.decode(errors='backslashreplace')}" for key in sorted(chosen.keys)]
         return " ".join(words + ([f"--sample {chosen.sample * 100:g}%"] if chosen.sample else []))

@@ -1,6 +1,6 @@
 """A whole copy, without a terminal.
 
-    report = copy_topics(Side.of("prod:9092"), Side.of("dev"), Request.of("orders", last=10_000))
+    report = copy_topics(Side.of("prod:9092"), Side.of("dev"), Request(["orders"], last=10_000))
 
 The order is: schemas, topics without retention, records, comparison, offsets of groups, the real
 settings of the topics, ACLs. Each step can be repeated, so the same request goes on after an
@@ -13,6 +13,7 @@ import contextlib
 import difflib
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import Final, Self
 
 from kcluster import clock
@@ -82,7 +83,7 @@ class Copy:
         self._held_back: set[tuple[TopicPartition, int]] = set()
         """The open transactions of which a copy that follows has told."""
         self._acls: list[AclCreation] = []
-        self._masks = None if request.mask is None else Masks(request.mask, source.registry)
+        self._masks = None if request.mask is None else Masks(Path(request.mask), source.registry)
         with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
             self._source = stack.enter_context(admin_for(source.brokers))
             self._target = stack.enter_context(admin_for(target.brokers))
@@ -119,7 +120,7 @@ class Copy:
         else:
             self._plan_groups()
             self._note_share_groups()
-        if self._request.has_acls:
+        if self._request.acls:
             self._plan_acls()
 
     def _refuse_same_cluster(self, here: list[Topic], there: dict[str, Topic]) -> None:
@@ -181,12 +182,12 @@ class Copy:
         self, doubts: Iterable[Doubt], refusals: list[Problem], warnings: list[Problem]
     ) -> None:
         for each in doubts:
-            refuses = each.is_mistake or self._request.is_strict
+            refuses = each.is_mistake or self._request.strict
             (refusals if refuses else warnings).append(Problem(each.topic, each.text, each.hint))
 
     def _plan_schemas(self) -> SchemaCopy | None:
         one, other = self._from.registry, self._to.registry
-        if not self._request.has_schemas:
+        if not self._request.schemas:
             self.plan.notes.append(Problem("schemas", "not copied, as --no-schemas says"))
             return None
         if one is not None and other is not None and one.url != other.url:
@@ -268,7 +269,7 @@ class Copy:
                 self._schemas.carry_out()
             for each in self.plan.topics:
                 self._topics.open(each)
-            if not self._request.follows or self._follow():
+            if not self._request.follow or self._follow():
                 self._complete()
         if self._masks is not None:
             notes = self._masks.notes([each.name for each in self.plan.topics])
@@ -351,7 +352,7 @@ class Copy:
 
     def _complete(self) -> None:
         """Copy up to the present ends, and do everything that comes after the records."""
-        result, follows = self._result, self._request.follows
+        result, follows = self._result, self._request.follow
         if follows:
             self._add_new()
         with self._records(self.plan.topics) as records:

@@ -132,7 +132,7 @@ class Topics:
 
     def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
         """Choose the settings. Returns the values that are in effect after the copy."""
-        given, source = dict(self._request.settings), _configs(self._source, plan.name)
+        given, source = dict(self._request.config), _configs(self._source, plan.name)
         there = _configs(self._target, plan.name) if plan.partitions_before else None
         present = defaults | {each.name: each.value or "" for each in there or ()}
         own = {each.name for each in there or () if each.source == "topic"}
@@ -191,7 +191,7 @@ class Topics:
         refused = _refused(values, lambda some: validate(small, some))
         for name, error in refused.items():
             text = f"the target refuses {name}={values[name]}"
-            if name in self._request.settings and self._request.settings[name] == values[name]:
+            if name in self._request.config and self._request.config[name] == values[name]:
                 plan.refusal = f"{text}, which -X gives: {_reason(error)}"
             else:
                 plan.notes.append(f"{text}, so it is left out: {_reason(error)}")

@@ -177,7 +177,7 @@ def test_an_interrupted_copy_keeps_all_records_and_the_next_one_gives_the_settin
     prod: Admin, laptop: Admin
 ) -> None:
     name = filled(prod, configs={"cleanup.policy": "compact"})
-    assert not copied(Request([name], follows=True), Interrupted()).is_complete
+    assert not copied(Request([name], follow=True), Interrupted()).is_complete
     assert own_settings(laptop, name).get("cleanup.policy") is None
     assert own_settings(laptop, name)["retention.ms"] == "-1"
     assert copied(Request([name])).differences == []
@@ -245,7 +245,7 @@ def test_a_topic_that_is_deleted_meanwhile_stays_in_the_target(prod: Admin, lapt
             write(PROD, other, range(6, 8))
         return progress.records == 12
 
-    result = copied(Request([name, other], follows=True), Script(delete))
+    result = copied(Request([name, other], follow=True), Script(delete))
     assert {each.subject for each in result.differences} == {f"{name}-0"}
     assert "the source does not have the topic" in result.differences[0].text
     assert (len(records(LAPTOP, name)), len(records(LAPTOP, other))) == (6, 8)
@@ -298,7 +298,7 @@ def test_an_open_transaction_that_holds_back_records_is_a_difference_and_no_grou
         write(PROD, name, range(1, 3), partitions=1)
         prod.commit("ahead", {tp: 3})
         script = Script(lambda _: bool(script.notes))
-        result = copied(Request([name], follows=True), script)
+        result = copied(Request([name], follow=True), script)
     [held_back, group] = result.differences
     assert "before offset 1, where the transaction of slow is still open" in held_back.text
     assert script.notes == [f"{tp}: {held_back.text}"]
@@ -367,7 +367,7 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
     (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
     script = Script(lambda _: any(each.startswith(new) for each in script.notes))
     sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
-    request = Request(mask=file, follows=True, is_strict=is_strict)
+    request = Request(mask=file, follow=True, strict=is_strict)
     with Copy(next(sides), next(sides), request) as copy:
         source.topic(new)
         result = copy.carry_out(script)
@@ -401,10 +401,10 @@ def test_a_registry_that_does_not_answer_holds_up_no_record(
         return answers.is_set() and bool(other.subjects())
 
     sides = Side(PROD, Target(cluster=PROD), one), Side(LAPTOP, Target(cluster=LAPTOP), other)
-    with Copy(*sides, Request([name], follows=True)) as copy:
+    with Copy(*sides, Request([name], follow=True)) as copy:
         assert copy.carry_out(Script(step)).differences == []
     one.add(f"{name}-key", "long")
-    with Copy(*sides, Request([name], has_schemas=False)) as copy:
+    with Copy(*sides, Request([name], schemas=False)) as copy:
         assert copy.carry_out().differences == []
     assert other.subjects() == [f"{name}-value"]
 
@@ -440,7 +440,7 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
         return progress.records == 7 and laptop.committed("follower") == {tp: 1}
 
     sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
-    with Copy(next(sides), next(sides), Request(follows=True)) as copy:
+    with Copy(next(sides), next(sides), Request(follow=True)) as copy:
         result = copy.carry_out(Script(grow))
     assert (result.is_complete, result.differences) == (True, [])
     assert all(records(LAPTOP, x) == records(source.name, x) for x in ("grows", "late"))
