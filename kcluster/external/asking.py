@@ -1,15 +1,19 @@
-"""A question is a generator that yields requests, gets their responses, and stores what they say.
+"""How a query sends its requests, and how it fails.
 
-`rounds.py` runs it. When a request has no response, the `yield` raises Unanswered; when the broker
-does not support the request, it raises Unsupported.
+A query is an `Operation` that stores what its responses say. `rounds.py` starts it. Unlike the
+operations of `Admin`, it never repeats a request, because the next round does that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
 
-from kcluster.errors import DENIALS, ErrorCode, error_name
+from kcluster.client_core.admin import Ask, Operation, Pause
+from kcluster.client_core.exchange import Exchange, second_connection
+from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
+from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
 
 REFUSED_MS: Final = 600_000
@@ -20,38 +24,64 @@ REFUSALS: Final = frozenset(
 )
 
 
-class Ask(NamedTuple):
-    request: Message
-    entries: int = 0
-    """The number of partitions or the like in the response. Each adds 1 ms to the timeout."""
-    broker: int | None = None
-    """The broker that gets the request. None means the one to which the question is put."""
+class QueryFailed(Exception):
+    """A query has no result this time. The argument is the reason, for users."""
 
 
-Question = Generator[Ask, Any, None]
-
-
-class Unanswered(Exception):
-    """A question has no answer this time. The argument is the reason, for users."""
-
-
-class Refused(Unanswered):
-    """Asking again soon would not help."""
+class Refused(QueryFailed):
+    """Repeating the query soon would not help."""
 
 
 class Unsupported(Refused):
     """The broker does not have the request, or only in versions that lack what is needed."""
 
 
-def check(code: int, right: str) -> None:
-    """Raise Refused or Unanswered for an error code. `right` is what the request needs."""
+@dataclass(frozen=True, slots=True)
+class Channel:
+    """The broker to which a query sends its requests, with the connection and the timeout."""
+
+    exchange: Exchange
+    broker: int
+    is_quick: bool
+    """Whether requests use the first connection to a broker."""
+    timeout_ms: int
+    on_outcome: Callable[[int, bool], None]
+    """Called after each request with the id of the broker, and whether that has responded."""
+
+    def send(self, request: Message, entries: int = 0, broker: int | None = None) -> Operation[Any]:
+        """Return the response of `broker`, by default of the channel's own. `entries` is the
+        expected number of partitions or the like in it; each adds 1 ms to the timeout.
+
+        Raises QueryFailed without a response, and Unsupported when the broker lacks the request."""
+        broker = self.broker if broker is None else broker
+        connection = broker if self.is_quick else second_connection(broker)
+        api, timeout_ms = api_of(request).name, self.timeout_ms + entries
+        failure: QueryFailed | None = None
+        try:
+            response = yield Ask(connection, request, timeout_ms=timeout_ms)
+            if response is None and self.exchange.has_silent:
+                failure = QueryFailed(f"{api} timed out after {timeout_ms // 1000} s")
+            elif response is None:
+                failure = QueryFailed(self.exchange.lost_because.get(broker, "no connection"))
+        except ApiError:
+            failure = Unsupported(f"the cluster does not support {api}")
+        # The query continues in the next tick, which sets the time that it reads.
+        yield Pause(0)
+        self.on_outcome(broker, failure is None or isinstance(failure, Unsupported))
+        if failure is not None:
+            raise failure
+        return response
+
+
+def check(code: int, permission: str) -> None:
+    """Raise Refused or QueryFailed for an error code. The request needs `permission`."""
     if code in DENIALS:
-        raise Refused(lacks(right))
+        raise Refused(lacks(permission))
     if code:
-        raise (Refused if code in REFUSALS else Unanswered)(
+        raise (Refused if code in REFUSALS else QueryFailed)(
             f"the cluster answers {error_name(code)}"
         )
 
 
-def lacks(right: str) -> str:
-    return f"the user lacks the right {right}"
+def lacks(permission: str) -> str:
+    return f"the user lacks the right {permission}"

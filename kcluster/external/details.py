@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from kcluster.client_core.admin import Operation
 from kcluster.client_core.operations import TOPIC
 from kcluster.errors import DENIALS
 from kcluster.external.asking import (
     REFUSALS,
     REFUSED_MS,
-    Ask,
-    Question,
+    Channel,
     Refused,
     Unsupported,
     check,
@@ -38,9 +38,10 @@ LEADER_AND_ISR: Final = 4
 """The key of a request that only brokers with ZooKeeper have."""
 
 
-def sizes(known: Known, id: int) -> Question:
+def sizes(known: Known, channel: Channel) -> Operation[None]:
+    id = channel.broker
     broker = known.brokers[id]
-    response = yield Ask(DescribeLogDirsRequest(topics=None), len(known.partitions))
+    response = yield from channel.send(DescribeLogDirsRequest(topics=None), len(known.partitions))
     check(response.error_code, OF_CLUSTER)
     if not response.results:
         # Up to version 2, and on Redpanda, this is the answer to a user without the right.
@@ -62,7 +63,7 @@ def sizes(known: Known, id: int) -> Question:
         broker.disk_used = sum(total - free for total, free in disks)
 
 
-def settings(known: Known, _: int) -> Question:
+def settings(known: Known, channel: Channel) -> Operation[None]:
     due = [name for name, topic in known.topics.items() if topic.settings_due_ms <= known.now_ms]
     for first in range(0, len(due), TOPICS_PER_REQUEST):
         resources = [
@@ -71,7 +72,9 @@ def settings(known: Known, _: int) -> Question:
             )
             for name in due[first : first + TOPICS_PER_REQUEST]
         ]
-        response = yield Ask(DescribeConfigsRequest(resources=resources), 10 * len(resources))
+        response = yield from channel.send(
+            DescribeConfigsRequest(resources=resources), 10 * len(resources)
+        )
         for result in response.results:
             topic = known.topics.get(result.resource_name)
             if topic is None:
@@ -95,19 +98,19 @@ def settings(known: Known, _: int) -> Question:
         known.unknown["settings"] = lacks(f"DESCRIBE_CONFIGS on {counted(hidden, 'topic')}")
 
 
-def controller(known: Known, _: int) -> Question:
+def controller(known: Known, channel: Channel) -> Operation[None]:
     """With KRaft, the controller in Metadata is a random broker, so the quorum is asked."""
     log = quorum.TopicData(topic_name="__cluster_metadata", partitions=[quorum.PartitionData()])
     leader = None
     try:
-        response = yield Ask(quorum.DescribeQuorumRequest(topics=[log]))
+        response = yield from channel.send(quorum.DescribeQuorumRequest(topics=[log]))
         check(response.error_code, OF_CLUSTER)
         for partition in (each for topic in response.topics for each in topic.partitions):
             check(partition.error_code, OF_CLUSTER)
             leader = partition.leader_id
     except Unsupported:
         if not known.is_redpanda:
-            versions = yield Ask(
+            versions = yield from channel.send(
                 ApiVersionsRequest(client_software_name="kcluster", client_software_version="0")
             )
             if all(each.api_key != LEADER_AND_ISR for each in versions.api_keys):
@@ -117,8 +120,8 @@ def controller(known: Known, _: int) -> Question:
         known.controller = leader if leader is not None and leader >= 0 else None
 
 
-def reassignments(known: Known, _: int) -> Question:
-    response = yield Ask(ListPartitionReassignmentsRequest(timeout_ms=5_000))
+def reassignments(known: Known, channel: Channel) -> Operation[None]:
+    response = yield from channel.send(ListPartitionReassignmentsRequest(timeout_ms=5_000))
     check(response.error_code, OF_CLUSTER)
     moving = {
         p: (e.adding_replicas, e.removing_replicas) for p, e in known.answered(response.topics)
@@ -129,7 +132,7 @@ def reassignments(known: Known, _: int) -> Question:
             partition.status = None
 
 
-def eligible_leaders(known: Known, _: int) -> Question:
+def eligible_leaders(known: Known, channel: Channel) -> Operation[None]:
     """A partition has eligible leaders only while its ISR is below the minimum (KIP-966)."""
     names = {
         each.topic
@@ -141,7 +144,7 @@ def eligible_leaders(known: Known, _: int) -> Question:
     topics, cursor = [described.TopicRequest(name=name) for name in sorted(names)], None
     while topics:
         request = described.DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)
-        response = yield Ask(request, request.response_partition_limit)
+        response = yield from channel.send(request, request.response_partition_limit)
         for partition, entry in known.answered(response.topics):
             partition.elr, partition.status = sorted(entry.eligible_leader_replicas or ()), None
         if response.next_cursor in (None, cursor):

@@ -12,10 +12,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from kcluster.client_core.admin import Operation
 from kcluster.client_core.group_types import KNOWN_TYPES, as_described, describe_request, listings
 from kcluster.client_core.results import SHARE, Group, GroupListing
 from kcluster.errors import DENIALS
-from kcluster.external.asking import REFUSED_MS, Ask, Question, check, lacks
+from kcluster.external.asking import REFUSED_MS, Channel, check, lacks
 from kcluster.external.known import Known
 from kcluster.model import TopicPartition, counted, first_names
 from kcluster.wire.messages.list_groups import ListGroupsRequest
@@ -63,10 +64,11 @@ class Groups:
     _of_other_types: dict[int, int] = field(default_factory=dict)
     """The number of groups of each broker whose type this client does not know."""
 
-    def question(self, known: Known, id: int) -> Question:
+    def query(self, known: Known, channel: Channel) -> Operation[None]:
+        id = channel.broker
         if known.now_ms < self._due_ms.get(id, 0):
             return
-        response = yield Ask(ListGroupsRequest(), len(self._groups) // 10)
+        response = yield from channel.send(ListGroupsRequest(), len(self._groups) // 10)
         check(response.error_code, "DESCRIBE on groups")
         listed = listings(id, response)
         wanted = self._choose(known, id, listed)
@@ -74,7 +76,9 @@ class Groups:
         self._of_other_types[id] = sum(each.type not in KNOWN_TYPES for each in listed)
         for type in KNOWN_TYPES:
             if some := {each.group: each for each in wanted if each.type == type}:
-                described = yield Ask(describe_request(type, list(some)), 10 * len(some))
+                described = yield from channel.send(
+                    describe_request(type, list(some)), 10 * len(some)
+                )
                 for each in described.groups:
                     if each.group_id in some:
                         group = as_described(some[each.group_id], each)

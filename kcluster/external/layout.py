@@ -6,11 +6,11 @@ topic counts as deleted only when a second broker misses it, too.
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from typing import Final
 
+from kcluster.client_core.admin import Operation
 from kcluster.errors import ErrorCode
-from kcluster.external.asking import Ask, Question, Unanswered, Unsupported, check
+from kcluster.external.asking import Channel, QueryFailed, Unsupported, check
 from kcluster.external.known import Broker, Known, Partition, Topic
 from kcluster.model import counted
 from kcluster.wire.events import isr_text, leader_text, replicas_text
@@ -35,12 +35,12 @@ def _request(names: list[str] | None) -> MetadataRequest:
     return MetadataRequest(topics=topics, allow_auto_topic_creation=False)
 
 
-def metadata(known: Known, broker: int) -> Question:
-    response: MetadataResponse = yield Ask(_request(None), len(known.partitions) // 4)
+def metadata(known: Known, channel: Channel) -> Operation[None]:
+    response: MetadataResponse = yield from channel.send(_request(None), len(known.partitions) // 4)
     check(response.error_code, "DESCRIBE")
     if not response.brokers:
-        raise Unanswered("a broker answers, but it lists no brokers")
-    missing = yield from _missing(known, broker, {each.name for each in response.topics})
+        raise QueryFailed("a broker answers, but it lists no brokers")
+    missing = yield from _missing(known, channel, {each.name for each in response.topics})
     is_first = known.cluster_id is None
     known.cluster_id, known.forwarder = response.cluster_id or "", response.controller_id
     if known.is_redpanda:
@@ -78,22 +78,20 @@ def metadata(known: Known, broker: int) -> Question:
     known.brokers = {id: known.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
 
 
-def _missing(
-    known: Known, informant: int, listed: set[str | None]
-) -> Generator[Ask, MetadataResponse, dict[str, int]]:
+def _missing(known: Known, channel: Channel, listed: set[str | None]) -> Operation[dict[str, int]]:
     """The known topics that are not `listed` and that other brokers miss, too, with the error code.
     Only a request with names tells a deleted topic from one that the user may not see."""
     missing = dict.fromkeys(sorted(known.topics.keys() - listed), 0)
-    answering = [id for id, each in known.brokers.items() if each.answers] or [informant]
-    # Brokers take turns, since one may lag behind for long. Of two, one is not the informant, whose
-    # id is not known at a bootstrap address.
+    answering = [id for id, each in known.brokers.items() if each.answers] or [channel.broker]
+    # Brokers take turns, since one may lag behind for long. Of two, one is not the channel's
+    # broker, whose id is not known at a bootstrap address.
     turn = known.now_ms // known.every_ms % len(answering)
     for id in (answering[turn:] + answering[:turn])[:2]:
         if not missing:
             break
         try:
-            named = yield Ask(_request(list(missing)), len(missing), id)
-        except Unanswered:
+            named = yield from channel.send(_request(list(missing)), len(missing), id)
+        except QueryFailed:
             return {}
         missing = {t.name: t.error_code for t in named.topics if t.error_code and t.name in missing}
     return missing
@@ -189,15 +187,16 @@ def _tell(known: Known, partition: Partition, before: MetadataResponsePartition)
         known.note("isr", event, f"{isr_text(old)} → {isr_text(new)}", *key, before=old, isr=new)
 
 
-def presence(known: Known, id: int) -> Question:
+def presence(known: Known, channel: Channel) -> Operation[None]:
     """Whether a broker answers this client. A killed one stays listed for about 10 s."""
+    id = channel.broker
     broker = known.brokers[id]
     if broker.answers and broker.heard_ms is not None and known.now_ms < broker.heard_ms + HEARD_MS:
         return
     silence = ""
     try:
-        yield Ask(_request([]))
-    except Unanswered as error:
+        yield from channel.send(_request([]))
+    except QueryFailed as error:
         silence = str(error)
     if not broker.is_listed:
         return
@@ -210,14 +209,14 @@ def presence(known: Known, id: int) -> Question:
         known.wanted.add("controller")
     broker.answers, broker.silence = not silence, silence
     if silence:
-        raise Unanswered(silence)
+        raise QueryFailed(silence)
 
 
-def fenced_brokers(known: Known, _: int) -> Question:
+def fenced_brokers(known: Known, channel: Channel) -> Operation[None]:
     """Which of the brokers that Metadata leaves out are registered (KIP-1073, Kafka 4.0). Without
     an answer they count as gone, so an older cluster lacks nothing."""
     try:
-        response = yield Ask(DescribeClusterRequest(include_fenced_brokers=True))
+        response = yield from channel.send(DescribeClusterRequest(include_fenced_brokers=True))
     except Unsupported:
         return
     check(response.error_code, "DESCRIBE on the cluster")

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from kcluster.client_core.admin import Operation
 from kcluster.client_core.operations import CONSUMER, EARLIEST, LATEST
 from kcluster.errors import DENIALS, ErrorCode
-from kcluster.external.asking import Ask, Question, Refused, check, lacks
+from kcluster.external.asking import Channel, Refused, check, lacks
 from kcluster.external.known import Known, Partition
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
@@ -41,7 +42,8 @@ def slices(known: Known) -> int:
     return max(1, -(-len(known.partitions) // SLICE))
 
 
-def offsets(known: Known, id: int) -> Question:
+def offsets(known: Known, channel: Channel) -> Operation[None]:
+    id = channel.broker
     broker, round = known.brokers[id], known.now_ms // ROUND_MS
     count = slices(known)
     # A slow broker misses rounds, and then gets their slices, too.
@@ -59,16 +61,16 @@ def offsets(known: Known, id: int) -> Question:
             _give_up_followers(known)
         else:
             broker.has_failed_offsets = True
-            response = yield _ask(replicated, LATEST, replica=ANY_REPLICA)
+            response = yield from _list_offsets(channel, replicated, LATEST, replica=ANY_REPLICA)
             _take_ends(known, id, round, response)
     broker.has_failed_offsets = False
     led = [each for each in own if each.described.leader_id == id]
     if not led:
         return
     # In this order, no answer can exceed the next one.
-    starts = _found(known, (yield _ask(led, EARLIEST)))
-    stable = _found(known, (yield _ask(led, LATEST, isolation_level=1)))
-    response = yield _ask(led, LATEST)
+    starts = _found(known, (yield from _list_offsets(channel, led, EARLIEST)))
+    stable = _found(known, (yield from _list_offsets(channel, led, LATEST, isolation_level=1)))
+    response = yield from _list_offsets(channel, led, LATEST)
     codes = {entry.error_code for _, entry in known.answered(response.topics)}
     known.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
     if codes and codes <= DENIALS:
@@ -85,9 +87,13 @@ def _by_topic(partitions: Iterable[Partition]) -> dict[str, list[int]]:
     return numbers
 
 
-def _ask(
-    partitions: list[Partition], timestamp: int, replica: int = CONSUMER, isolation_level: int = 0
-) -> Ask:
+def _list_offsets(
+    channel: Channel,
+    partitions: list[Partition],
+    timestamp: int,
+    replica: int = CONSUMER,
+    isolation_level: int = 0,
+) -> Operation[Any]:
     topics = [
         ListOffsetsTopic(
             name=name,
@@ -98,7 +104,7 @@ def _ask(
         for name, numbers in _by_topic(partitions).items()
     ]
     request = ListOffsetsRequest(replica_id=replica, isolation_level=isolation_level, topics=topics)
-    return Ask(request, len(partitions))
+    return channel.send(request, len(partitions))
 
 
 def _found(known: Known, response: Any) -> dict[Partition, int]:
@@ -154,17 +160,17 @@ def _take_high_watermark(known: Known, partition: Partition, end: int, stable: i
         known.wanted.add("transactions")
 
 
-def transactions(known: Known, id: int) -> Question:
+def transactions(known: Known, channel: Channel) -> Operation[None]:
     """Which producers hold back the last stable offsets of this leader's partitions."""
     held = [
         each
         for each in known.partitions
-        if each.is_held and each.held_back is None and each.described.leader_id == id
+        if each.is_held and each.held_back is None and each.described.leader_id == channel.broker
     ]
     if not held:
         return
     topics = [TopicRequest(name=name, partition_indexes=n) for name, n in _by_topic(held).items()]
-    response = yield Ask(DescribeProducersRequest(topics=topics), len(held))
+    response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
     codes = set()
     for partition, entry in known.answered(response.topics):
         codes.add(entry.error_code)
@@ -177,7 +183,7 @@ def transactions(known: Known, id: int) -> Question:
         raise Refused(lacks("READ on a topic that may have an open transaction"))
 
 
-def transactional_ids(known: Known, _: int) -> Question:
+def transactional_ids(known: Known, channel: Channel) -> Operation[None]:
     """Names and ages of the transactions of these producers, if this broker coordinates them."""
     unnamed = {
         each.held_back.producer_id
@@ -186,12 +192,14 @@ def transactional_ids(known: Known, _: int) -> Question:
     }
     if not unnamed:
         return
-    listed = yield Ask(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
+    listed = yield from channel.send(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
     check(listed.error_code, "DESCRIBE on transactional ids")
     ids = [each.transactional_id for each in listed.transaction_states]
     if not ids:
         return
-    described = yield Ask(DescribeTransactionsRequest(transactional_ids=ids), len(ids))
+    described = yield from channel.send(
+        DescribeTransactionsRequest(transactional_ids=ids), len(ids)
+    )
     named = {
         each.producer_id: HeldBack(
             each.producer_id, each.transactional_id, each.transaction_start_time_ms

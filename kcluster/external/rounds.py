@@ -11,18 +11,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from functools import partial
+from typing import Final
 
-from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
-from kcluster.errors import ApiError
+from kcluster.client_core.admin import AdminCore, Operation
+from kcluster.client_core.exchange import Exchange, second_connection
 from kcluster.external import details, layout, offsets
-from kcluster.external.asking import REFUSED_MS, Ask, Question, Refused, Unanswered, Unsupported
+from kcluster.external.asking import REFUSED_MS, Channel, QueryFailed, Refused
 from kcluster.external.groups import Groups
 from kcluster.external.known import Known
-from kcluster.wire.apis import api_of
 
 QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
 """The timeouts on the first and on the second connection. They double with each failure."""
+
+NO_DEADLINE_MS: Final = 1 << 60
+"""A query needs no deadline: each of its requests has a timeout, and none is repeated."""
 
 DOUBTED_LOOKS: Final = 3
 """When brokers have denied their leaderships before so many looks, the broker that tells the
@@ -32,7 +35,7 @@ metadata may be cut off from the controller, and another one is asked."""
 @dataclass(frozen=True, slots=True)
 class Part:
     name: str
-    question: Callable[[Known, int], Question]
+    query: Callable[[Known, Channel], Operation[None]]
     looks: int = 1
     """The question is asked once in this many looks at the metadata."""
     is_of_each_broker: bool = False
@@ -67,8 +70,8 @@ class _Job:
     due_ms: int = 0
     is_wanted: bool = True
     """Whether it has to begin once more before the state is complete."""
-    running: Question | None = None
-    connection: int = 0
+    connection: int | None = None
+    """The connection on which the job runs; None while it does not run."""
     is_awaited: bool = False
     """Whether it runs because it was wanted."""
     failures: int = 0
@@ -77,17 +80,23 @@ class _Job:
     is_refused: bool = False
 
 
+class _Exchange(Exchange):
+    def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
+        """Send no Metadata request after a lost connection: `Rounds` decides about each one."""
+
+
 class Rounds:
-    """The state machine that `Driver` runs."""
+    """The state machine that `Driver` runs. It starts each query when that is due."""
 
     def __init__(self, bootstrap: list[int], *, follows_groups: bool) -> None:
-        self.exchange = Exchange(bootstrap)
+        self.exchange: Exchange = _Exchange(bootstrap)
+        self.admin = AdminCore(self.exchange)
         self.known = Known()
         self.answers = 0
         """The number of responses so far."""
         self._bootstrap, self._parts = bootstrap, list(PARTS)
         if follows_groups:
-            self._parts.append(Part("groups", Groups().question, 2, is_of_each_broker=True))
+            self._parts.append(Part("groups", Groups().query, 2, is_of_each_broker=True))
         self._metadata = _Job(METADATA, None)
         self._jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
         self._busy: set[int] = set()
@@ -99,7 +108,6 @@ class Rounds:
         self.outage = ""
         """Why no broker answers, once each has been tried. Empty while one does."""
         self._doubted_looks = 0
-        self._ended: list[Callable[[], None]] = []
 
     @property
     def is_complete(self) -> bool:
@@ -132,27 +140,19 @@ class Rounds:
         }
         return dict(sorted((failed | self.known.unknown).items()))
 
-    def unsupported(self, request: Outgoing, _: ApiError) -> None:
-        """For the driver: the broker does not support this request."""
-        self.exchange.arrived(request.correlation, request.request, self.known.now_ms)
-
     def tick(self, now_ms: int) -> None:
         self.known.now_ms = now_ms
-        self.exchange.tick(now_ms)
+        self.admin.tick(now_ms)
         if self.exchange.has_silent:
             # The driver closes these connections next, and new requests would be lost with them.
             return
-        while self._ended:
-            self._ended.pop(0)()
         while sum(self._begin(job) for job in self._due()):
             pass
 
     def next_deadline(self) -> int | None:
-        if self._ended:
-            return 0
         deadlines = [job.due_ms for job in self._jobs.values() if self._can_begin(job)]
-        exchange = self.exchange.next_deadline()
-        return min(deadlines if exchange is None else [*deadlines, exchange], default=None)
+        running = self.admin.next_deadline()
+        return min(deadlines if running is None else [*deadlines, running], default=None)
 
     # --- choosing
 
@@ -185,7 +185,7 @@ class Rounds:
         return broker if job.part.is_quick else second_connection(broker)
 
     def _can_begin(self, job: _Job) -> bool:
-        broker = None if job.running else self._broker_for(job)
+        broker = self._broker_for(job) if job.connection is None else None
         return broker is not None and self._connection(job, broker) not in self._busy
 
     # --- running
@@ -198,56 +198,35 @@ class Rounds:
         job.connection = self._connection(job, broker)
         self._busy.add(job.connection)
         job.is_awaited, job.is_wanted = job.is_wanted, False
-        job.running = job.part.question(self.known, broker)
-        self._continue(job, broker, None)
-        return True
-
-    def _continue(self, job: _Job, broker: int, outcome: Any) -> None:
-        assert job.running is not None
-        try:
-            if isinstance(outcome, Unanswered):
-                ask = job.running.throw(outcome)
-            else:
-                ask = job.running.send(outcome)
-        except StopIteration:
-            self._end(job, None)
-        except Unanswered as error:
-            self._end(job, error)
-        else:
-            self._send(job, broker, ask)
-
-    def _send(self, job: _Job, broker: int, ask: Ask) -> None:
-        asked = broker if ask.broker is None else ask.broker
-        api, asked_ms = api_of(ask.request), self.known.now_ms
         # Each broker gets the short timeout for the metadata before any gets a longer one.
         doublings = job.failures // (len(self._candidates()) if job is self._metadata else 1)
         timeout_ms = (QUICK_MS if job.part.is_quick else SLOW_MS) << min(doublings, 4)
-        timeout_ms = min(timeout_ms, TIMEOUT_MS_MAX) + ask.entries
-
-        def done(response: Any, now_ms: int) -> None:
-            outcome = response
-            if response is ask.request:
-                outcome = Unsupported(f"the cluster does not support {api.name}")
-            elif response is None and now_ms >= asked_ms + timeout_ms:
-                outcome = Unanswered(f"{api.name} timed out after {timeout_ms // 1000} s")
-            elif response is None:
-                outcome = Unanswered(self.exchange.lost_because.get(asked, "no connection"))
-            self.answers += 1
-            if asked in self.known.brokers:
-                self.known.brokers[asked].heard_ms = None if response is None else now_ms
-                if response is None and job.part is not PRESENCE:
-                    self._want(self._jobs.get((PRESENCE.name, asked), job))
-            self._ended.append(lambda: self._continue(job, broker, outcome))
-
-        self.exchange.ask(
-            self._connection(job, asked), ask.request, api.versions.high, api.response, done,
-            now_ms=asked_ms, timeout_ms=timeout_ms,
+        channel = Channel(
+            self.exchange, broker, job.part.is_quick, min(timeout_ms, TIMEOUT_MS_MAX),
+            partial(self._note_outcome, job),
         )  # fmt: skip
+        self.admin.start(self._run_query(job, channel), self.known.now_ms, NO_DEADLINE_MS)
+        return True
 
-    def _end(self, job: _Job, error: Unanswered | None) -> None:
+    def _run_query(self, job: _Job, channel: Channel) -> Operation[None]:
+        try:
+            yield from job.part.query(self.known, channel)
+        except QueryFailed as error:
+            self._end_job(job, error)
+        else:
+            self._end_job(job, None)
+
+    def _note_outcome(self, job: _Job, broker: int, has_responded: bool) -> None:
+        self.answers += 1
+        if broker in self.known.brokers:
+            self.known.brokers[broker].heard_ms = self.known.now_ms if has_responded else None
+            if not has_responded and job.part is not PRESENCE:
+                self._want(self._jobs.get((PRESENCE.name, broker), job))
+
+    def _end_job(self, job: _Job, error: QueryFailed | None) -> None:
         known = self.known
-        self._busy.discard(job.connection)
-        job.running, job.is_awaited = None, False
+        self._busy -= {job.connection}
+        job.connection, job.is_awaited = None, False
         job.why, job.is_refused = str(error or ""), isinstance(error, Refused)
         is_back = job.part in (METADATA, PRESENCE) and job.failures > 0 and error is None
         job.failures = job.failures + 1 if error else 0
@@ -280,7 +259,7 @@ class Rounds:
         reachable = [id for id, each in brokers.items() if each.is_listed]
         return sorted(reachable, key=lambda each: not brokers[each].answers) + self._bootstrap
 
-    def _after_metadata(self, error: Unanswered | None) -> int:
+    def _after_metadata(self, error: QueryFailed | None) -> int:
         """Choose the broker for the next look, and return the pause before it."""
         known = self.known
         if error is not None:

@@ -48,7 +48,7 @@ class ExternalWatch:
         self._bootstrap: str = getattr(self._transport, "bootstrap", name)
         self._rounds = rounds = Rounds(self._transport.brokers(), follows_groups=follows_groups)
         self._driver = Driver(
-            rounds, self._transport, on_unsupported=rounds.unsupported, logs_waits=False
+            rounds, self._transport, on_unsupported=rounds.admin.unsupported, logs_waits=False
         )
         self._failure: UsageError | None = None
         """Why a broker and this client did not understand or accept each other."""
