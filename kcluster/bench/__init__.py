@@ -3,5 +3,5 @@
 compare       measures one cluster, or two in turns: begin here
 produce       sends record batches that were built in advance
 topic         creates and deletes the topic
-connection    a simple connection for single requests
+connection    opens the sockets of the measured requests
 """

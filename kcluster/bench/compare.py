@@ -16,9 +16,12 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from kcluster.bench import topic
-from kcluster.bench.connection import Address, Connection, connect_any
+from kcluster.bench.connection import Address
 from kcluster.bench.produce import Connections, Load, Round
+from kcluster.client import connect
+from kcluster.client.admin import admin_for
 from kcluster.client.security import ClientSecurity
+from kcluster.model import address_text
 
 SCHEMA: Final = 1
 
@@ -37,8 +40,11 @@ class Target:
     addresses: list[Address]
     security: ClientSecurity | None = None
 
-    def connect(self) -> Connection:
-        return connect_any(self.addresses, self.security)
+    @property
+    def for_clients(self) -> connect.Target:
+        """The same cluster, as the clients of the library take it."""
+        where = [address_text(*address) for address in self.addresses]
+        return connect.Target(where, security=self.security)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,10 +88,7 @@ def run(
     """Measure the targets, and return one outcome for each. `progress` is called after each round.
     UsageError or ApiError if a cluster does not answer or refuses the load."""
     with ExitStack() as stack:
-        loads = [
-            stack.enter_context(writing(stack.enter_context(target.connect()), plan))
-            for target in targets
-        ]
+        loads = [stack.enter_context(writing(target, plan)) for target in targets]
         outcomes = [
             Outcome(target, [], round(load.batch_bytes), load.records_in_batch)
             for target, load in zip(targets, loads, strict=True)
@@ -103,17 +106,17 @@ def run(
 
 
 @contextmanager
-def writing(control: Connection, plan: Plan) -> Iterator[Connections]:
+def writing(target: Target, plan: Plan) -> Iterator[Connections]:
     """Create a topic and connect to its leaders. At the end, close the connections and delete the
     topic."""
     name, partitions = f"kcluster-bench-{os.getpid()}-{next(_serial)}", plan.load.partitions
-    topic.create(control, name, partitions, plan.replication_factor, _configs(plan))
     with ExitStack() as stack:
-        if not plan.keep_topic:
-            stack.callback(topic.delete, control, name)
-        leaders = topic.leaders(control, name, partitions)
-        topic.await_service(control, name, partitions)
-        load = Connections(plan.load, name, leaders, control.security)
+        with admin_for(target.for_clients) as admin:
+            topic.create(admin, name, partitions, plan.replication_factor, _configs(plan))
+            if not plan.keep_topic:
+                stack.callback(topic.delete, target.for_clients, name)
+            leaders = topic.leaders(admin, name, partitions)
+        load = Connections(plan.load, name, leaders, target.security)
         stack.callback(load.close)
         yield load
 

@@ -19,9 +19,10 @@ from typing import Any, Final
 
 from kcluster.bench import server_cpu, topic
 from kcluster.bench.compare import Plan, Target, spread, writing
-from kcluster.bench.connection import Address, Connection
+from kcluster.bench.connection import Address
 from kcluster.bench.fetch import Reader
 from kcluster.bench.produce import Load, Round
+from kcluster.client.admin import admin_for
 from kcluster.errors import ApiError
 
 STEADY_ROUNDS: Final = 5
@@ -97,21 +98,21 @@ def workloads(round_s: float) -> list[Workload]:
 
 
 class MeasuredCluster:
-    def __init__(self, name: str, control: Connection) -> None:
-        self.name = name
-        self.control = control
-        self.pids = server_cpu.find(topic.brokers(control))
+    def __init__(self, target: Target) -> None:
+        self.target = target
+        with admin_for(target.for_clients) as admin:
+            self.pids = server_cpu.find(topic.brokers(admin))
 
     @contextmanager
     def ready(self, workload: Workload) -> Iterator[Callable[[Rounds], Round]]:
         """Prepare a workload. Yields a function that adds one round to `Rounds`."""
         load = workload.load
         with ExitStack() as stack:
-            writer = stack.enter_context(writing(self.control, Plan(load)))
+            writer = stack.enter_context(writing(self.target, Plan(load)))
             run: Callable[[], Round] = writer.run
             if workload.is_reading:
                 writer.run(load.round_s / 2)
-                reader = Reader(writer.topic, writer.leaders[0], self.control.security)
+                reader = Reader(writer.topic, writer.leaders[0], self.target.security)
                 stack.callback(reader.close)
                 run = lambda: reader.run(load.round_s)  # noqa: E731 - a function of one expression
             leader = writer.leaders[0] if load.partitions == 1 else None
@@ -160,29 +161,25 @@ def compare(
 ) -> Iterator[Result]:
     """Compare two clusters, and yield each figure when it is known. `warm_up_s` limits the warm-up.
     `note` gets lines about the progress. UsageError or ApiError if a cluster does not answer."""
-    with ExitStack() as stack:
-        clusters = [
-            MeasuredCluster(target.name, stack.enter_context(target.connect()))
-            for target in targets
-        ]
-        for cluster in clusters:
-            if not cluster.pids:
-                note(f"the brokers of {cluster.name} are not on this machine: no CPU figures")
-        if warm_up_s:
-            note(f"warming up, for up to {warm_up_s:.0f} s")
-            _warm_up(clusters, chosen[0], warm_up_s, note)
-        for workload in chosen:
-            note(workload.name)
-            for attempt in range(1, ATTEMPTS + 1):
-                try:
-                    done = _run(workload, clusters, rounds)
-                    break
-                except ApiError as error:
-                    # An overloaded cluster may have moved a leader.
-                    if attempt == ATTEMPTS:
-                        raise
-                    note(f"{workload.name}, again: {error}")
-            yield from _results(workload, done)
+    clusters = [MeasuredCluster(target) for target in targets]
+    for cluster in clusters:
+        if not cluster.pids:
+            note(f"the brokers of {cluster.target.name} are not on this machine: no CPU figures")
+    if warm_up_s:
+        note(f"warming up, for up to {warm_up_s:.0f} s")
+        _warm_up(clusters, chosen[0], warm_up_s, note)
+    for workload in chosen:
+        note(workload.name)
+        for attempt in range(1, ATTEMPTS + 1):
+            try:
+                done = _run(workload, clusters, rounds)
+                break
+            except ApiError as error:
+                # An overloaded cluster may have moved a leader.
+                if attempt == ATTEMPTS:
+                    raise
+                note(f"{workload.name}, again: {error}")
+        yield from _results(workload, done)
 
 
 def _warm_up(

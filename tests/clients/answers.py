@@ -6,7 +6,6 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from kcluster.bench.connection import Connection
 from kcluster.client.connect import parse_bootstrap
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -30,6 +29,7 @@ from kcluster.wire.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
+from tests.raw_connection import Connection
 
 TOPIC_SOURCE, DEFAULT_SOURCE = 1, 5
 CHANGES = Path(__file__).parents[1] / "core" / "controller" / "kafka_answers.jsonl"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 
-from kcluster.bench.connection import Connection, connect_any
 from kcluster.client.connect import parse_bootstrap
 from kcluster.wire.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
@@ -24,6 +23,7 @@ from tests.live.killing import (
     elect_preferred_leaders,
     partitions_of,
 )
+from tests.raw_connection import Connection, connect_any
 
 TIMEOUT_S = 30
 REPLICAS = 3

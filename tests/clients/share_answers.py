@@ -12,7 +12,6 @@ from typing import Any
 
 import msgspec
 
-from kcluster.bench.connection import Connection
 from kcluster.client import Admin
 from kcluster.errors import ErrorCode
 from kcluster.model import topic_id_text
@@ -23,6 +22,7 @@ from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records import Record, build_batch
 from tests.live import killing
 from tests.live.rights_table import wait
+from tests.raw_connection import Connection
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 BY_NAME = {api.name: api for api in APIS.values()}

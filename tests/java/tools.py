@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.bench.connection import Connection
 from kcluster.client.connect import parse_bootstrap
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from tests.raw_connection import Connection
 
 LIST = Path(__file__).with_name("jars.txt")
 

@@ -24,7 +24,8 @@ from typing import Any, Final
 import psutil
 
 from kcluster.bench import topic as topics
-from kcluster.bench.connection import Address, Connection, connect_any
+from kcluster.bench.connection import Address
+from kcluster.client import Admin
 from kcluster.client.connect import parse_bootstrap
 from kcluster.errors import KclusterError
 from kcluster.wire.messages.create_topics import (
@@ -45,6 +46,7 @@ from kcluster.wire.records import Record, build_batch
 from kcluster.world import platform
 from tests.live import hostile_batches, hostile_frames
 from tests.live.hostile_frames import Input, Target
+from tests.raw_connection import Connection, connect_any
 
 assert hostile_batches.FIELDS, "its inputs are in the table"
 
@@ -253,7 +255,8 @@ def place(connection: Connection, wanted: dict[str, dict[str, str]], replicas: i
         CreateTopicsResponse,
     )
     assert not any(topic.error_code for topic in created.topics), created
-    return {topics.leaders(connection, name, 1)[0] for name in wanted}.pop()
+    with Admin(connection.name, security=connection.security) as admin:
+        return {topics.leaders(admin, name, 1)[0] for name in wanted}.pop()
 
 
 @contextmanager

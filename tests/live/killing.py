@@ -20,7 +20,7 @@ from typing import Protocol
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from kcluster.bench.connection import Address, Connection
+from kcluster.bench.connection import Address
 from kcluster.client.connect import parse_bootstrap
 from kcluster.errors import KclusterError
 from kcluster.supervisor_client.control import ControlClient
@@ -47,6 +47,7 @@ from kcluster.wire.messages.metadata import (
     MetadataResponse,
     MetadataResponsePartition,
 )
+from tests.raw_connection import Connection
 
 BACK_OFFS = {
     "retry.backoff.ms": 10,

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 import pytest
 
-from kcluster.bench.connection import Connection
 from kcluster.errors import KclusterError
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 from kcluster.world.descriptors import shares
 from tests.live.conftest import LiveCluster
+from tests.raw_connection import Connection
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(60)]
 

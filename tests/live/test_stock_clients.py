@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from kcluster.bench.connection import Connection
 from kcluster.client.connect import over_tcp, parse_bootstrap
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
@@ -36,6 +35,7 @@ from kcluster.wire.records import Record, build_batch
 from tests.live import stock_clients
 from tests.live.killing import await_in_sync
 from tests.live.stock_clients import CODECS, ConfluentKafka, StockClient, some_records
+from tests.raw_connection import Connection
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

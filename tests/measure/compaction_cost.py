@@ -25,9 +25,8 @@ from typing import Any
 import psutil
 
 from kcluster.bench import topic as topics
-from kcluster.bench.connection import Connection, connect_any
 from kcluster.bench.produce import Connections, Load, Round
-from kcluster.client import Producer
+from kcluster.client import Admin, Producer
 from kcluster.client.connect import parse_bootstrap
 from kcluster.wire.messages.incremental_alter_configs import (
     AlterableConfig,
@@ -37,6 +36,7 @@ from kcluster.wire.messages.incremental_alter_configs import (
 )
 from tests.measure.clusters import parse, reach
 from tests.processes.conftest import wait_until
+from tests.raw_connection import Connection, connect_any
 
 MEASURED, COMPACTED = "compaction-cost", "compaction-cost-compacted"
 TOPIC_RESOURCE, SET = 2, 0
@@ -88,10 +88,12 @@ def set_lag(connection: Connection, lag_ms: int) -> None:
 
 def measure(bootstrap: str, options: argparse.Namespace) -> dict[str, Any]:
     connection = connect_any(parse_bootstrap(bootstrap))
-    topics.create(connection, MEASURED, 1, REPLICAS, {})
-    topics.create(connection, COMPACTED, 1, REPLICAS, COMPACTED_CONFIGS)
+    with Admin(bootstrap) as admin:
+        topics.create(admin, MEASURED, 1, REPLICAS, {})
+        topics.create(admin, COMPACTED, 1, REPLICAS, COMPACTED_CONFIGS)
+        leaders = topics.leaders(admin, MEASURED, 1)
     load = replace(PRODUCER, round_bytes=sys.maxsize)
-    producing = Connections(load, MEASURED, topics.leaders(connection, MEASURED, 1))
+    producing = Connections(load, MEASURED, leaders)
     produce = producing.run
     produce(WARM_UP_S)
     quiet: list[Round] = []

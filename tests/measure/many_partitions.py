@@ -24,7 +24,6 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from kcluster.bench.connection import Connection
 from kcluster.chaos.load import Load, LoadPlan
 from kcluster.chaos.reach import Reach
 from kcluster.client.connect import parse_bootstrap
@@ -57,6 +56,7 @@ from kcluster.wire.messages.incremental_alter_configs import (
 from tests.live import killing
 from tests.live.load_faults import await_acknowledgements, await_running
 from tests.measure.clusters import own_cluster
+from tests.raw_connection import Connection
 
 WIDE = "wide"
 BUSY_LOOP = "import time; end = time.monotonic() + 300\nwhile time.monotonic() < end: pass"

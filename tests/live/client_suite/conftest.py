@@ -15,12 +15,12 @@ from typing import Any
 
 import pytest
 
-from kcluster.bench.connection import connect_any
 from kcluster.client import Admin
 from kcluster.client.connect import parse_bootstrap
 from kcluster.client_core.exchange import METADATA_VERSION
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
+from tests.raw_connection import connect_any
 
 PATIENCE_S = 60
 """Apache Kafka makes the topic of groups with the first of them, which takes some seconds."""
