@@ -14,16 +14,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.client_core import operations as ops
-from kcluster.client_core.aborted_batches import AbortedBatches
 from kcluster.client_core.admin import Ask, Operation
+from kcluster.client_core.batch_reader import BatchReader, Fetched, FetchPosition
 from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.model import NO_LEADER, TopicId, TopicPartition
+from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.registry.records import Entry
-from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import produce as p
-from kcluster.wire.records import Record, batches, build_batch, check_crc, read_records
-from kcluster.wire.types import ZERO_UUID
+from kcluster.wire.records import Record, build_batch, read_records
 
 TOPIC: Final = "_schemas"
 PARTITION: Final = TopicPartition(TOPIC, 0)
@@ -33,8 +31,6 @@ PRODUCER_ID: Final = 1 << 52
 
 BATCH_BYTES_MAX: Final = 8 << 20
 """`max.message.bytes` of the topic. The largest schema fits also if JSON escapes all of it."""
-
-FETCH_BYTES: Final = 1 << 20
 
 REQUEST_MS: Final = 3000
 """When a leader has not answered after this time, Metadata is asked whether it still leads."""
@@ -70,58 +66,24 @@ class Read:
 
 class SchemasTopic:
     def __init__(self) -> None:
-        self._leader = NO_LEADER
-        self._topic_id: TopicId | None = None
-        self._end_offset = 0
-        """The end of the log when its leader was looked up."""
+        self._reader = BatchReader(is_committed=True, request_ms=REQUEST_MS)
 
     def read(self, at: Position) -> Operation[Read]:
-        """The next records. While the leader stays the same, this takes one request."""
-        with ops.Reason() as reason:
-            while True:
-                if self._leader == NO_LEADER:
-                    yield from self._look_up(reason)
-                topic_id, leader = self._topic_id, self._leader
-                if topic_id is None:
-                    return Read(Position(), is_at_end=True, starts_again=at.topic_id is not None)
-                if topic_id != at.topic_id:
-                    return (yield from _from_start(topic_id))
-                # The leader is looked up again unless it answers, also after a timeout.
-                self._leader = NO_LEADER
-                response = yield Ask(leader, _fetch(at), _version(topic_id), REQUEST_MS)
-                if response is None or not response.responses:
-                    continue
-                [part] = response.responses[0].partitions
-                code = part.error_code
-                if code == ErrorCode.OFFSET_OUT_OF_RANGE or part.diverging_epoch.end_offset >= 0:
-                    return (yield from _from_start(topic_id))
-                if code in ASK_AGAIN:
-                    if code not in (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER):
-                        yield from reason.wait(code)
-                    continue
-                ops.refuse(code)
-                self._leader = leader
-                return _decoded(at, part, max(part.last_stable_offset, self._end_offset))
-
-    def _look_up(self, reason: ops.Reason) -> Operation[None]:
-        while True:
-            [topic] = (yield from ops.described([TOPIC])).topics
-            if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                self._topic_id = None
-                return
-            if topic.error_code not in ASK_AGAIN:
-                ops.refuse(topic.error_code)
-            try:
-                # A new leader answers this only when it knows all that is committed (KIP-207).
-                ends = yield from ops.offsets([PARTITION], ops.LATEST, "read_committed")
-            except ApiError as error:
-                if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    raise
-                yield from reason.wait(error.code)
-                continue
-            end = ends[PARTITION]
-            self._topic_id, self._leader, self._end_offset = topic.topic_id, end.leader, end.offset
-            return
+        """Return the next records. While the leader stays the same, this takes one request."""
+        reader = self._reader
+        fetched = yield from reader.read(
+            FetchPosition(
+                PARTITION, at.offset, at.leader_epoch, topic_id=at.topic_id or ZERO_TOPIC_ID
+            )
+        )
+        if reader.topic_id is None:
+            return Read(Position(), is_at_end=True, starts_again=at.topic_id is not None)
+        if reader.topic_id != at.topic_id or fetched.error or fetched.has_diverged:
+            starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
+            return Read(Position(reader.topic_id, starts[PARTITION].offset), starts_again=True)
+        if not fetched.batches:
+            ops.refuse(fetched.unreadable, about=f"the batch at offset {at.offset}")
+        return _decoded(at, fetched, max(fetched.last_stable_offset, reader.end_offset))
 
     def append(self, at: Position, entries: Sequence[Entry], wall_ms: int) -> Operation[int | None]:
         """Append one batch, and wait for all in-sync replicas. Returns the offset of the batch that
@@ -131,19 +93,21 @@ class SchemasTopic:
         batch = build_batch(
             records, producer_id=PRODUCER_ID, producer_epoch=0, base_sequence=at.sequence
         )
-        topic_id = at.topic_id or ZERO_UUID
+        topic_id = at.topic_id or ZERO_TOPIC_ID
         data = p.PartitionProduceData(index=0, records=bytes(batch))
         request = p.ProduceRequest(
             acks=-1,
             timeout_ms=REQUEST_MS,
             topic_data=[p.TopicProduceData(name=TOPIC, topic_id=topic_id, partition_data=[data])],
         )
-        leader = self._leader
+        # From version 13 on, Produce names a topic by its id, which old brokers lack.
+        version = 12 if topic_id == ZERO_TOPIC_ID else None
+        leader = self._reader.leader
         with ops.Reason() as reason:
             while True:
                 code = ErrorCode.REQUEST_TIMED_OUT
                 if leader != NO_LEADER:
-                    response = yield Ask(leader, request, _version(topic_id), REQUEST_MS + 500)
+                    response = yield Ask(leader, request, version, REQUEST_MS + 500)
                     if response is not None:
                         [part] = response.responses[0].partition_responses
                         code = part.error_code
@@ -179,39 +143,19 @@ def ensure_compacted() -> Operation[None]:
         yield from ops.alter_configs(TOPIC, {"cleanup.policy": "compact"})
 
 
-def _version(topic_id: TopicId) -> int | None:
-    """From version 13 on, Fetch and Produce name a topic by its id, which old brokers lack."""
-    return 12 if topic_id == ZERO_UUID else None
-
-
-def _from_start(topic_id: TopicId) -> Operation[Read]:
-    starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
-    return Read(Position(topic_id, starts[PARTITION].offset), starts_again=True)
-
-
-def _fetch(at: Position) -> f.FetchRequest:
-    partition = f.FetchPartition(
-        fetch_offset=at.offset, last_fetched_epoch=at.leader_epoch, partition_max_bytes=FETCH_BYTES
-    )
-    topic = f.FetchTopic(topic=TOPIC, topic_id=at.topic_id or ZERO_UUID, partitions=[partition])
-    return f.FetchRequest(max_bytes=FETCH_BYTES, isolation_level=1, topics=[topic])
-
-
-def _decoded(at: Position, part: f.PartitionData, end_offset: int) -> Read:
-    assert isinstance(part.records, bytes | memoryview | None)
-    buffer = part.records or b""
-    aborted = AbortedBatches(part.aborted_transactions or ())
+def _decoded(at: Position, fetched: Fetched, end_offset: int) -> Read:
     records, damage = [], []
     offset, leader_epoch, sequence = at.offset, at.leader_epoch, at.sequence
-    for start, header in batches(buffer):
+    for batch in fetched.batches:
+        header = batch.header
         if header.producer_id == PRODUCER_ID:
             sequence = (header.last_sequence + 1) % (1 << 31)
         try:
-            if not check_crc(buffer, start, header.size):
+            if not batch.is_intact:
                 raise RemoteProtocolError("its checksum is wrong")
-            if not aborted.has(header) and not header.is_control:
-                found = read_records(buffer, start, 8 * BATCH_BYTES_MAX)
-                records += [each for each in found if each.offset >= at.offset]
+            if batch.has_records:
+                decoded = read_records(batch.data, 0, 8 * BATCH_BYTES_MAX)
+                records += [record for record in decoded if record.offset >= at.offset]
         except RemoteProtocolError as error:
             damage.append(f"the batch at offset {header.base_offset}: {error}")
         offset, leader_epoch = header.last_offset + 1, header.leader_epoch
