@@ -7,24 +7,19 @@ With a search, it returns only the matches, and no markers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from kcluster.client_core.aborted_batches import AbortedBatches
-from kcluster.client_core.admin import Ask, Operation
-from kcluster.client_core.fetched_batch import readable_batches
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.batch_reader import Fetched, FetchPosition, PartitionFetch, fetch
 from kcluster.errors import ErrorCode
+from kcluster.model import TopicPartition
 from kcluster.wire.markers import decode_marker
-from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import BatchHeader, Header, Record, read_sized_parts
 
-FETCH_VERSION: Final = 12
 FETCH_MS: Final = 5_000
-PARTITION_BYTES: Final = 1 << 20
-REQUEST_BYTES: Final = 4 << 20
-"""Largest sizes of the records in a response. A single batch may be larger."""
 
 KEPT_BYTES: Final = 2_048
 """Of each key, value and header, this number of bytes is kept."""
@@ -124,76 +119,44 @@ def read_ranges(
     parts = [Part(each, each.offset, each.offset) for each in ranges]
     left = parts
     while left:
-        asked = list(_requests(topic, left))
-        responses = yield [ask for ask, _ in asked]
-        advanced: list[Part] = []
-        for (_, some), response in zip(asked, responses, strict=True):
-            found = {each.range.partition: each for each in some}
-            before = sum(part.next for part in some)
-            for part in some:
+        results = yield from fetch([_next_fetch(topic, part) for part in left], FETCH_MS)
+        before = sum(part.next for part in left)
+        for part, fetched in zip(left, results, strict=True):
+            if fetched.error is ErrorCode.NETWORK_EXCEPTION:
                 part.error = ErrorCode.BROKER_NOT_AVAILABLE
-            for data in _partitions(response):
-                part = found[data.partition_index]
-                part.error = ErrorCode(data.error_code)
-                if not part.error and data.records:
-                    count = search.decoded_count if search else 0
-                    _take(part, data, search, decode, is_whole=is_whole)
-                    if search:
-                        part.size_bytes += DECODED_BYTES * (search.decoded_count - count)
-            # A partition gets no records when those of the others fill the response (KIP-74).
-            if sum(part.next for part in some) > before:
-                advanced += filter(_goes_on, some)
-        left = advanced
+            elif fetched.error:
+                part.error = fetched.error
+            else:
+                count = search.decoded_count if search else 0
+                _add_records(part, fetched, search, decode, is_whole=is_whole)
+                if search:
+                    part.size_bytes += DECODED_BYTES * (search.decoded_count - count)
+        # A partition gets no records when those of the others fill the response (KIP-74).
+        if sum(part.next for part in left) == before:
+            break
+        left = [part for part in left if _needs_more(part)]
     return parts
 
 
-def _goes_on(part: Part) -> bool:
+def _needs_more(part: Part) -> bool:
     has_room = part.range.keeps_last or len(part.rows) < part.range.limit
     return has_room and part.next < part.range.until and not part.error
 
 
-def _requests(topic: str, parts: Iterable[Part]) -> Iterator[tuple[Ask, list[Part]]]:
-    """One request for each leader and isolation level. Below the last stable offset,
-    read_committed returns the same records, and also says which ones are aborted."""
-    by_request: dict[tuple[int, bool], list[Part]] = {}
-    for part in parts:
-        is_settled = part.next < part.range.stable
-        by_request.setdefault((part.range.leader, is_settled), []).append(part)
-    for (leader, is_settled), some in by_request.items():
-        wanted = [
-            FetchPartition(
-                partition=part.range.partition,
-                fetch_offset=part.next,
-                partition_max_bytes=PARTITION_BYTES,
-            )
-            for part in some
-        ]
-        request = FetchRequest(
-            min_bytes=0,
-            max_bytes=REQUEST_BYTES,
-            isolation_level=int(is_settled),
-            topics=[FetchTopic(topic=topic, partitions=wanted)],
-        )
-        yield Ask(leader, request, FETCH_VERSION, FETCH_MS), some
+def _next_fetch(topic: str, part: Part) -> PartitionFetch:
+    """Below the last stable offset, read_committed returns the same records as read_uncommitted,
+    and also says which ones are aborted."""
+    position = FetchPosition(TopicPartition(topic, part.range.partition), part.next)
+    return PartitionFetch(part.range.leader, position, part.next < part.range.stable)
 
 
-def _partitions(response: object) -> Iterator[PartitionData]:
-    for topic in getattr(response, "responses", ()):
-        yield from topic.partitions
-
-
-def _take(
-    part: Part, data: PartitionData, search: Search | None, decode: Decode | None, *, is_whole: bool
+def _add_records(
+    part: Part, fetched: Fetched, search: Search | None, decode: Decode | None, *, is_whole: bool
 ) -> None:
-    """Add the records of a response. Its buffer is valid only during this call."""
-    buffer = data.records
-    assert buffer is not None
     is_settled = part.next < part.range.stable
-    aborted = AbortedBatches(data.aborted_transactions or ())
     read = read_sized_parts if search is None else search.read_sized_parts
-    found, code = readable_batches(buffer)
-    for position, header in found:
-        is_aborted = aborted.has(header)
+    for batch in fetched.batches:
+        header = batch.header
         if header.base_offset >= part.range.until:
             part.next = part.range.until
             return
@@ -203,12 +166,12 @@ def _take(
         state = ""
         if header.is_control:
             state = MARKER
-        elif is_aborted:
+        elif batch.is_aborted:
             state = ABORTED
         elif header.is_transactional and not is_settled:
             state = OPEN
         limit = part.range.limit
-        for records, _ in () if search and header.is_control else read(buffer, position):
+        for records, _ in () if search and header.is_control else read(batch.data):
             wanted = [each for each in records if part.next <= each.offset < part.range.until]
             for record in wanted[-limit - 1 :] if part.range.keeps_last else wanted[: limit + 1]:
                 seen = _seen(
@@ -224,7 +187,7 @@ def _take(
                 return
         part.next = min(part.range.until, header.last_offset + 1)
     if part.next < part.range.until:
-        part.error = code
+        part.error = fetched.unreadable
 
 
 def _seen(

@@ -58,6 +58,9 @@ class Log:
 
 
 class Topic:
+    partition_bytes = 1 << 20
+    """A response has at most this size for each partition, or one batch."""
+
     def __init__(self, partitions: int) -> None:
         self.logs = [Log() for _ in range(partitions)]
         self.asked = 0
@@ -105,7 +108,8 @@ class Topic:
                 is_readable = last < (log.stable if request.isolation_level else log.end)
                 if last < max(wanted.fetch_offset, log.start) or not is_readable:
                     continue
-                if taken and len(taken) + len(batch) > wanted.partition_max_bytes:
+                limit = min(wanted.partition_max_bytes, self.partition_bytes)
+                if taken and len(taken) + len(batch) > limit:
                     break
                 taken += batch
             found.append(PartitionData(

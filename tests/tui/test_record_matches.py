@@ -7,7 +7,7 @@ import random
 import msgspec
 import pytest
 
-from kcluster.tui import record_matches, record_reading
+from kcluster.tui import record_matches
 from kcluster.tui.record_matches import RecordMatches
 from kcluster.tui.record_reading import ABORTED, OPEN, read_ranges
 from kcluster.tui.record_window import extents
@@ -21,7 +21,7 @@ from tests.tui.made_up_topic import Topic
 def _small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in {"ROWS_MAX": 20, "READ_ROWS": 5, "TOGETHER": 2}.items():
         monkeypatch.setattr(record_matches, name, value)
-    monkeypatch.setattr(record_reading, "PARTITION_BYTES", 500)
+    monkeypatch.setattr(Topic, "partition_bytes", 500)
 
 
 def search(topic: Topic, matches: RecordMatches, without: int = -1) -> list[int]:
