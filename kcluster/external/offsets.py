@@ -6,22 +6,17 @@ their requests for the same partitions at the same time, so that log end offsets
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any, Final
 
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.operations import CONSUMER, EARLIEST, LATEST
+from kcluster.client_core.list_offsets import EARLIEST, LATEST, list_offsets_request
 from kcluster.errors import DENIALS, ErrorCode
 from kcluster.external.asking import Channel, Refused, check, lacks
 from kcluster.external.known import Known, Partition
+from kcluster.model import TopicPartition, by_topic
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
 from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
-from kcluster.wire.messages.list_offsets import (
-    ListOffsetsPartition,
-    ListOffsetsRequest,
-    ListOffsetsTopic,
-)
 from kcluster.wire.messages.list_transactions import ListTransactionsRequest
 
 ROUND_MS: Final = 2_000
@@ -61,16 +56,22 @@ def offsets(known: Known, channel: Channel) -> Operation[None]:
             _give_up_followers(known)
         else:
             broker.has_failed_offsets = True
-            response = yield from _list_offsets(channel, replicated, LATEST, replica=ANY_REPLICA)
-            _take_ends(known, id, round, response)
+            ends = dict.fromkeys(_keys(replicated), LATEST)
+            request = list_offsets_request(ends, replica_id=ANY_REPLICA)
+            _take_ends(known, id, round, (yield from channel.send(request, len(ends))))
     broker.has_failed_offsets = False
-    led = [each for each in own if each.described.leader_id == id]
+    led = _keys([partition for partition in own if partition.described.leader_id == id])
     if not led:
         return
-    # In this order, no answer can exceed the next one.
-    starts = _found(known, (yield from _list_offsets(channel, led, EARLIEST)))
-    stable = _found(known, (yield from _list_offsets(channel, led, LATEST, isolation_level=1)))
-    response = yield from _list_offsets(channel, led, LATEST)
+
+    def list_offsets(timestamp: int, isolation_level: int = 0) -> Operation[Any]:
+        request = list_offsets_request(dict.fromkeys(led, timestamp), isolation_level)
+        return channel.send(request, len(led))
+
+    # In this order, no offset can exceed the next one.
+    starts = _found(known, (yield from list_offsets(EARLIEST)))
+    stable = _found(known, (yield from list_offsets(LATEST, isolation_level=1)))
+    response = yield from list_offsets(LATEST)
     codes = {entry.error_code for _, entry in known.answered(response.topics)}
     known.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
     if codes and codes <= DENIALS:
@@ -80,31 +81,8 @@ def offsets(known: Known, channel: Channel) -> Operation[None]:
         partition.log_start = starts.get(partition, partition.log_start)
 
 
-def _by_topic(partitions: Iterable[Partition]) -> dict[str, list[int]]:
-    numbers: dict[str, list[int]] = {}
-    for each in partitions:
-        numbers.setdefault(each.topic, []).append(each.number)
-    return numbers
-
-
-def _list_offsets(
-    channel: Channel,
-    partitions: list[Partition],
-    timestamp: int,
-    replica: int = CONSUMER,
-    isolation_level: int = 0,
-) -> Operation[Any]:
-    topics = [
-        ListOffsetsTopic(
-            name=name,
-            partitions=[
-                ListOffsetsPartition(partition_index=each, timestamp=timestamp) for each in numbers
-            ],
-        )
-        for name, numbers in _by_topic(partitions).items()
-    ]
-    request = ListOffsetsRequest(replica_id=replica, isolation_level=isolation_level, topics=topics)
-    return channel.send(request, len(partitions))
+def _keys(partitions: list[Partition]) -> list[TopicPartition]:
+    return [TopicPartition(partition.topic, partition.number) for partition in partitions]
 
 
 def _found(known: Known, response: Any) -> dict[Partition, int]:
@@ -169,7 +147,8 @@ def transactions(known: Known, channel: Channel) -> Operation[None]:
     ]
     if not held:
         return
-    topics = [TopicRequest(name=name, partition_indexes=n) for name, n in _by_topic(held).items()]
+    indexes = by_topic(_keys(held))
+    topics = [TopicRequest(name=name, partition_indexes=indexes[name]) for name in indexes]
     response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
     codes = set()
     for partition, entry in known.answered(response.topics):
