@@ -14,11 +14,11 @@ from typing import Final
 
 from kcluster.chaos.client_thread import ClientThread
 from kcluster.chaos.ledger import Meter
-from kcluster.chaos.reach import Reach
 from kcluster.chaos.seen import Seen
 from kcluster.chaos.workload import Workload
 from kcluster.chaos.writer import AGAIN_S, BROKEN
 from kcluster.check.groups import GroupHistory
+from kcluster.client.connect import Target
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import Consumed, ConsumerSettings, From, Place
 from kcluster.client_core.group_consumer import Assigned
@@ -36,7 +36,7 @@ class Reader(ClientThread):
     def __init__(
         self,
         number: int,
-        reach: Reach,
+        target: Target,
         workload: Workload,
         seen: list[Seen],
         meter: Meter,
@@ -50,7 +50,7 @@ class Reader(ClientThread):
         super().__init__(f"reader-{number}")
         self.is_ready = threading.Event()
         """Set when the reader has its partitions."""
-        self._reach = reach
+        self._target = target
         self._workload = workload
         self._seen = seen
         self._meter = meter
@@ -73,7 +73,7 @@ class Reader(ClientThread):
 
     def _read_alone(self) -> None:
         topic = self._workload.topic
-        with Consumer(self._reach.open(), settings=self._settings) as consumer:
+        with Consumer(self._target.reach(), settings=self._settings) as consumer:
             consumer.assign(topic)
             wanted = {TopicPartition(topic, number) for number in range(len(self._seen))}
             while not self._stops.is_set() and not wanted <= consumer.positions().keys():
@@ -91,7 +91,7 @@ class Reader(ClientThread):
 
     def _read_as_member(self, group: str) -> None:
         consumer = Consumer(
-            self._reach.open(),
+            self._target.reach(),
             self._workload.topic,
             self._settings,
             group=group,
