@@ -2,7 +2,7 @@
 
 The load
     load            the whole test, step by step: begin here
-    writer, reader, client_thread, reach, topic
+    writer, reader, client_thread, topic
                     the clients and the topic of the test
     transaction_writer
                     writes in transactions

@@ -16,28 +16,28 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kcluster.chaos.reach import Asker
-from kcluster.client_core.consumer import FETCH_VERSION
+from kcluster.chaos.topic import AGAIN_S
+from kcluster.client.admin import Admin
+from kcluster.client_core.batch_reader import (
+    NO_REPLICA,
+    Fetched,
+    FetchPosition,
+    PartitionFetch,
+    fetch,
+)
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.turn import Volume
-from kcluster.errors import CorruptLogError, ErrorCode, RemoteProtocolError
+from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.model import TopicPartition
 from kcluster.wire.batch_header import Field, last_offset_of, size_of
-from kcluster.wire.messages.fetch import (
-    FetchPartition,
-    FetchRequest,
-    FetchResponse,
-    FetchTopic,
-    PartitionData,
-)
-from kcluster.wire.records import Buffer, batches, check_crc
+from kcluster.wire.records import Buffer
 
-FETCH_BYTES: Final = 1 << 20
 FETCH_MS: Final = 10_000
 BEHIND_S: Final = 15.0
 """How long a broker may return no new records before its replica counts as unreadable. A follower
 learns of a new high watermark with a delay."""
-AGAIN_S: Final = 0.05
+
+REFUSALS: Final = NO_REPLICA | {ErrorCode.UNSUPPORTED_VERSION, ErrorCode.TOPIC_AUTHORIZATION_FAILED}
 
 
 class Unreadable(Exception):
@@ -125,7 +125,7 @@ def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
 
 
 def from_broker(
-    asker: Asker,
+    admin: Admin,
     broker: int,
     tp: TopicPartition,
     begin_offset: int,
@@ -137,71 +137,34 @@ def from_broker(
     offset = begin_offset
     deadline = time.monotonic() + behind_s
     while offset < end_offset:
-        data = _fetch(asker, broker, tp, offset)
-        code = ErrorCode.REQUEST_TIMED_OUT if data is None else ErrorCode(data.error_code)
-        before = offset
-        if data is not None and not code and data.records:
-            for batch in _batches(tp, broker, data.records):
-                if batch.last_offset >= offset:
-                    yield batch
-                    offset = batch.last_offset + 1
-                    if offset >= end_offset:
-                        return
-        if offset > before:
+        wanted = PartitionFetch(broker, FetchPosition(tp, offset))
+        try:
+            [fetched] = admin.do(fetch([wanted], FETCH_MS))
+        except ApiError as error:
+            fetched = Fetched(error=error.code)
+        for batch in fetched.batches:
+            header = batch.header
+            if not batch.is_intact:
+                raise CorruptLogError(
+                    f"broker {broker} returned a batch with a wrong CRC: {tp}, offset"
+                    f" {header.base_offset}"
+                )
+            read = batch.data.toreadonly
+            yield Batch(
+                header.base_offset, header.last_offset, header.leader_epoch, header.crc, read
+            )
+            offset = header.last_offset + 1
+            if offset >= end_offset:
+                return
+        code = fetched.error
+        if fetched.unreadable:
+            why = f"{fetched.unreadable.name} at offset {offset}"
+            raise CorruptLogError(f"broker {broker} returned damaged batches of {tp}: {why}")
+        if fetched.batches:
             deadline = time.monotonic() + behind_s
-        elif code in _REFUSALS:
+        elif code in REFUSALS:
             raise Unreadable(f"the broker does not serve this replica to consumers ({code.name})")
         elif time.monotonic() > deadline:
             raise Unreadable(f"broker {broker} returned {tp} only up to {offset} ({code.name})")
         else:
             time.sleep(AGAIN_S)
-
-
-_REFUSALS: Final = frozenset(
-    {
-        ErrorCode.NOT_LEADER_OR_FOLLOWER,
-        ErrorCode.UNSUPPORTED_VERSION,
-        ErrorCode.REPLICA_NOT_AVAILABLE,
-        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
-    }
-)
-
-
-def _fetch(asker: Asker, broker: int, tp: TopicPartition, offset: int) -> PartitionData | None:
-    wanted = FetchPartition(
-        partition=tp.partition, fetch_offset=offset, partition_max_bytes=FETCH_BYTES
-    )
-    request = FetchRequest(
-        max_wait_ms=0,
-        min_bytes=0,
-        max_bytes=FETCH_BYTES,
-        topics=[FetchTopic(topic=tp.topic, partitions=[wanted])],
-    )
-    answer = asker.ask(broker, request, FETCH_VERSION, FetchResponse, FETCH_MS)
-    if answer is None or answer.error_code or not answer.responses:
-        return None
-    data: PartitionData = answer.responses[0].partitions[0]
-    return data
-
-
-def _batches(tp: TopicPartition, broker: int, records: Buffer) -> Iterator[Batch]:
-    view = memoryview(records)
-    try:
-        for position, header in batches(view):
-            content = view[position : position + header.size]
-            if not check_crc(view, position, header.size):
-                raise CorruptLogError(
-                    f"broker {broker} returned a batch with a wrong CRC: {tp}, offset"
-                    f" {header.base_offset}"
-                )
-            yield Batch(
-                header.base_offset,
-                header.last_offset,
-                header.leader_epoch,
-                header.crc,
-                lambda content=content: content,  # type: ignore[misc]
-            )
-    except RemoteProtocolError as error:
-        raise CorruptLogError(
-            f"broker {broker} returned damaged batches of {tp}: {error}"
-        ) from None

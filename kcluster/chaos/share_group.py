@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from kcluster.chaos.deliveries import Deliveries
-from kcluster.chaos.reach import AGAIN_S, ASK_MS, Reach
+from kcluster.chaos.topic import AGAIN_S, BROKER_MS
 from kcluster.chaos.writer import BROKEN
-from kcluster.client.admin import Admin
+from kcluster.client.admin import Admin, admin_for
+from kcluster.client.connect import Target
 from kcluster.client_core import share_operations
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition
@@ -22,14 +23,14 @@ class ShareGroup:
     """A new group for each load, so that the judge knows all its members."""
 
     def __init__(
-        self, name: str, reach: Reach, topic: str, begin_offsets: Sequence[int], offsets_max: int
+        self, name: str, target: Target, topic: str, begin_offsets: Sequence[int], offsets_max: int
     ) -> None:
         self.name = name
         self.deliveries = Deliveries(begin_offsets, offsets_max)
         self.delivery_limit = 0
         self.start_offsets = [*begin_offsets]
         """By partition, as they were read last."""
-        self._reach = reach
+        self._target = target
         self._tps = [TopicPartition(topic, number) for number in range(len(begin_offsets))]
         self._settings = {"share.auto.offset.reset": "earliest"}
 
@@ -38,7 +39,7 @@ class ShareGroup:
         cluster refuses that."""
         self._settings["share.isolation.level"] = isolation_level
         try:
-            with Admin(self._reach.open()) as admin:
+            with admin_for(self._target) as admin:
                 self._starts(admin)  # This fails if the cluster has no share groups.
                 admin.alter_configs(self.name, self._settings, kind="group")
                 if any(self.start_offsets):
@@ -82,10 +83,7 @@ class ShareGroup:
         """Wait until each record is accepted or archived. False when that has not happened."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
-            with (
-                contextlib.suppress(*BROKEN),
-                Admin(self._reach.open(), timeout_ms=ASK_MS) as admin,
-            ):
+            with contextlib.suppress(*BROKEN), admin_for(self._target, BROKER_MS) as admin:
                 while time.monotonic() < deadline:
                     if self._is_at(high_watermarks, self._starts(admin)):
                         return True
@@ -96,7 +94,7 @@ class ShareGroup:
     def delete(self) -> str:
         """Delete the group, which would never expire. Returns why that failed, or ""."""
         try:
-            with Admin(self._reach.open(), timeout_ms=ASK_MS) as admin:
+            with admin_for(self._target, BROKER_MS) as admin:
                 admin.alter_configs(self.name, removed=[*self._settings], kind="group")
                 admin.delete_group(self.name)
         except BROKEN as problem:

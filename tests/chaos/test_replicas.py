@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from kcluster.chaos.replicas import Unreadable, from_broker, from_files
+from kcluster.client_core.admin import Operation
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records import read_records
@@ -63,7 +64,15 @@ class Broker:
         self._answers = list(answers)
         self.offsets: list[int] = []
 
-    def ask(self, broker: int, request: Any, *_: object) -> FetchResponse | None:
+    def do(self, operation: Operation[Any]) -> Any:
+        """Run an operation with one Fetch, as `Admin.do` does."""
+        asks = next(operation)
+        assert isinstance(asks, list)
+        with pytest.raises(StopIteration) as end:
+            operation.send([self._respond(ask.request) for ask in asks])
+        return end.value.value
+
+    def _respond(self, request: Any) -> FetchResponse | None:
         self.offsets.append(request.topics[0].partitions[0].fetch_offset)
         answer = self._answers.pop(0) if len(self._answers) > 1 else self._answers[0]
         if answer is None:

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.chaos.reach import Reach
 from kcluster.chaos.share_group import ShareGroup
+from kcluster.client.connect import Target
 from kcluster.client_core.share_operations import Start
 from kcluster.model import TopicPartition
 
@@ -15,6 +15,6 @@ from kcluster.model import TopicPartition
 def test_a_group_is_at_the_end_by_its_start_offset_or_its_lag(
     start: Start, is_at_end: bool
 ) -> None:
-    group = ShareGroup("load-1", Reach("dev"), "jobs", [0], 10)
+    group = ShareGroup("load-1", Target(cluster="dev"), "jobs", [0], 10)
     assert group._is_at([9], {TopicPartition("jobs", 0): start}) == is_at_end
     assert (group.start_offsets == [9]) == is_at_end
