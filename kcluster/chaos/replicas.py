@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 from kcluster.chaos.topic import AGAIN_S
 from kcluster.client.admin import Admin
 from kcluster.client_core.batch_reader import (
-    NO_REPLICA,
     Fetched,
     FetchPosition,
     PartitionFetch,
@@ -37,7 +36,13 @@ BEHIND_S: Final = 15.0
 """How long a broker may return no new records before its replica counts as unreadable. A follower
 learns of a new high watermark with a delay."""
 
-REFUSALS: Final = NO_REPLICA | {ErrorCode.UNSUPPORTED_VERSION, ErrorCode.TOPIC_AUTHORIZATION_FAILED}
+REFUSALS: Final = {
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.REPLICA_NOT_AVAILABLE,
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode.UNSUPPORTED_VERSION,
+}
+"""With these errors, a broker says that it does not serve a replica to this consumer."""
 
 
 class Unreadable(Exception):

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Ask, Operation
@@ -28,9 +28,6 @@ from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 
 __all__ = ["Batch", "BatchReader", "FetchPosition", "Fetched", "PartitionFetch", "fetch"]
-
-NO_REPLICA: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.REPLICA_NOT_AVAILABLE})
-"""With these errors, a broker says that it does not serve a replica to consumers."""
 
 
 class PartitionFetch(NamedTuple):
@@ -111,18 +108,12 @@ def _results(
 
 
 class BatchReader:
-    """Reads the batches of one partition from its leader, or from the broker `replica`.
+    """Reads the batches of one partition from its leader.
 
     A leader that has not answered after `request_ms` is looked up again."""
 
-    def __init__(
-        self,
-        *,
-        is_committed: bool = False,
-        replica: int | None = None,
-        request_ms: int | None = None,
-    ) -> None:
-        self._is_committed, self._replica, self._request_ms = is_committed, replica, request_ms
+    def __init__(self, *, is_committed: bool = False, request_ms: int | None = None) -> None:
+        self._is_committed, self._request_ms = is_committed, request_ms
         self.leader = NO_LEADER
         """The leader, if it has answered the last Fetch."""
         self.topic_id: TopicId | None = None
@@ -130,43 +121,16 @@ class BatchReader:
         self.end_offset = 0
         """The end of the log when the leader was looked up."""
 
-    def read(self, position: FetchPosition, end_offset: int = 0) -> Operation[Fetched]:
-        """Return the next batches. While the leader stays the same, this takes one request. Below
-        `end_offset`, it waits until there is a batch; a follower gets the high watermark late.
+    def read(self, position: FetchPosition) -> Operation[Fetched]:
+        """Return the next batches. While the leader stays the same, this takes one request.
 
-        The only errors in the result are those of a leader: UNKNOWN_TOPIC_OR_PARTITION for a topic
-        that does not exist, INCONSISTENT_TOPIC_ID for one with another id than `position` has, and
+        The only errors in the result are UNKNOWN_TOPIC_OR_PARTITION for a topic that does not
+        exist, INCONSISTENT_TOPIC_ID for one with another id than `position` has, and
         OFFSET_OUT_OF_RANGE. Other refusals raise ApiError; so does a timeout, with its reason."""
         with ops.Reason() as reason:
             while True:
-                if self._replica is None:
-                    fetched = yield from self._fetch_from_leader(position, reason)
-                else:
-                    fetched = yield from self._fetch_from_replica(position, self._replica, reason)
-                if fetched is None:
-                    continue
-                if fetched.batches or fetched.error or fetched.unreadable or fetched.has_diverged:
+                if (fetched := (yield from self._fetch_from_leader(position, reason))) is not None:
                     return fetched
-                if position.offset >= end_offset:
-                    return fetched
-                why = f"{position.tp} has no records from offset {position.offset} on"
-                yield from reason.wait(ErrorCode.OFFSET_NOT_AVAILABLE, why)
-
-    def _fetch(self, broker: int, position: FetchPosition) -> Operation[Fetched]:
-        wanted = PartitionFetch(broker, position, self._is_committed)
-        return (yield from fetch([wanted], self._request_ms))[0]
-
-    def _fetch_from_replica(
-        self, position: FetchPosition, broker: int, reason: ops.Reason
-    ) -> Operation[Fetched | None]:
-        fetched = yield from self._fetch(broker, position)
-        if not (code := fetched.error):
-            return fetched
-        if code in NO_REPLICA or code not in ASK_AGAIN | {ErrorCode.OFFSET_OUT_OF_RANGE}:
-            ops.refuse(code)
-        yield from reason.wait(code)
-        yield from ops.described([])  # Over TCP, only Metadata has the address of a broker.
-        return None
 
     def _fetch_from_leader(
         self, position: FetchPosition, reason: ops.Reason
@@ -179,7 +143,8 @@ class BatchReader:
             return Fetched(error=ErrorCode.INCONSISTENT_TOPIC_ID)
         # The leader is looked up again unless it answers, also after the operation's timeout.
         leader, self.leader = self.leader, NO_LEADER
-        fetched = yield from self._fetch(leader, position)
+        wanted = PartitionFetch(leader, position, self._is_committed)
+        [fetched] = yield from fetch([wanted], self._request_ms)
         if (code := fetched.error) in ASK_AGAIN:
             if code not in (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER):
                 yield from reason.wait(code)

@@ -12,7 +12,7 @@ from kcluster.client_core.batch_reader import (
     fetch,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import ErrorCode
 from kcluster.model import TopicPartition
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
@@ -58,16 +58,6 @@ def test_a_reader_follows_the_leader(cluster: ClusterOfLists) -> None:
     cluster.delete("orders")
     fetched = run(cluster, reader.read(FetchPosition(ORDERS[0], 2)))
     assert (fetched.error, reader.topic_id) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None)
-
-
-def test_a_reader_of_one_replica_waits_for_records_and_reports_a_refusal(
-    cluster: ClusterOfLists,
-) -> None:
-    position = FetchPosition(ORDERS[0], 3)
-    with pytest.raises(ApiError, match="orders-0 has no records from offset 3 on"):
-        run(cluster, BatchReader(replica=1).read(position, end_offset=4), timeout_ms=200)
-    with pytest.raises(ApiError, match="NOT_LEADER_OR_FOLLOWER"):
-        run(cluster, BatchReader(replica=2).read(position))
 
 
 def test_aborted_batches_markers_damage_and_old_formats_are_told_apart() -> None:
