@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, TypeVar
 
-from kcluster.bench.connection import ANSWER_S, CLIENT_ID, Address, connected
+from kcluster.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError, TimedOut, UsageError
 from kcluster.model import address_text
@@ -26,7 +26,7 @@ class Connection:
     def __init__(self, address: Address, security: ClientSecurity | None = None) -> None:
         """Connect. UsageError if that fails."""
         self.security = security
-        self.socket = connected(address, security, ANSWER_S)
+        self.socket = connected(address, security, RESPONSE_S)
         self.name = address_text(*address)
         self._correlation = 0
         self._versions: dict[int, tuple[int, int]] = {}
@@ -86,7 +86,7 @@ class Connection:
             try:
                 count = self.socket.recv_into(view[have:])
             except TimeoutError:
-                raise TimedOut(f"{self.name} did not answer in {ANSWER_S:g} s") from None
+                raise TimedOut(f"{self.name} did not answer in {RESPONSE_S:g} s") from None
             if count == 0:
                 raise RemoteProtocolError(f"{self.name} closed the connection")
             have += count

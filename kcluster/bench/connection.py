@@ -13,7 +13,7 @@ from kcluster.model import address_text
 
 CLIENT_ID: Final = "kcluster-bench"
 CONNECT_S: Final = 5.0
-ANSWER_S: Final = 30.0
+RESPONSE_S: Final = 30.0
 SOCKET_BUFFER_BYTES: Final = 4 << 20
 """Large enough for several batches in flight, so that a send rarely blocks."""
 

@@ -11,7 +11,7 @@ import struct
 import time
 from typing import Final
 
-from kcluster.bench.connection import ANSWER_S, CLIENT_ID, Address, connected
+from kcluster.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
 from kcluster.bench.produce import Round, percentiles_us
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
@@ -30,7 +30,7 @@ _BATCH: Final = struct.Struct(">qi11xi")
 class Reader:
     def __init__(self, topic: str, leader: Address, security: ClientSecurity | None = None) -> None:
         self._topic = topic
-        self._socket = connected(leader, security, ANSWER_S)
+        self._socket = connected(leader, security, RESPONSE_S)
         self._buffer = bytearray(2 * FETCH_BYTES)
         # The response's fields before the records: correlation id, throttle time, error, session,
         # one topic with its name, one partition with index, error, high watermark, last stable
@@ -47,7 +47,7 @@ class Reader:
         began = now = time.perf_counter()
         offset = read = records = 0
         while now - began < seconds:
-            frame = self._ask(offset)
+            frame = self._fetch(offset)
             end = self._records_at
             following = offset
             while end + HEADER_BYTES <= len(frame):
@@ -64,7 +64,7 @@ class Reader:
             latencies.append(now - before)
         return Round(now - began, len(latencies), read, records, *percentiles_us(latencies))
 
-    def _ask(self, offset: int) -> memoryview:
+    def _fetch(self, offset: int) -> memoryview:
         """The response to a request for the records from `offset` on, without its length."""
         partition = FetchPartition(fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
         request = FetchRequest(
@@ -74,16 +74,16 @@ class Reader:
             topics=[FetchTopic(topic=self._topic, partitions=[partition])],
         )
         self._socket.sendall(b"".join(request_frame(request, VERSION, 0, CLIENT_ID)))
-        size = int.from_bytes(self._exactly(4), "big")
+        size = int.from_bytes(self._receive(4), "big")
         if not self._records_at <= size <= len(self._buffer):
             raise RemoteProtocolError(f"a response to Fetch has {size} bytes")
-        frame = self._exactly(size)
+        frame = self._receive(size)
         error = int.from_bytes(frame[self._error_at : self._error_at + 2], "big", signed=True)
         if error:
             raise ApiError(ErrorCode(error))
         return frame
 
-    def _exactly(self, size: int) -> memoryview:
+    def _receive(self, size: int) -> memoryview:
         view = memoryview(self._buffer)[:size]
         have = 0
         while have < size:

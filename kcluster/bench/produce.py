@@ -39,7 +39,7 @@ DISTINCT_BATCHES: Final = 4
 """Number of batches that are built. They are sent in turn, because a single one would always be in
 the CPU cache."""
 
-ANSWERS_BYTES: Final = 64 << 10
+RESPONSES_BYTES: Final = 64 << 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +90,8 @@ def build(load: Load, seed: int = 0) -> tuple[list[bytearray], int]:
         return build_batch([Record(value, timestamp=now_ms) for value in values])
 
     one, many = len(batch(1)), len(batch(17))
-    each = (many - one) / 16
-    count = max(1, int((load.batch_bytes - (one - each)) / each))
+    record_bytes = (many - one) / 16
+    count = max(1, int((load.batch_bytes - (one - record_bytes)) / record_bytes))
     while count > 1 and len(batch(count)) > load.batch_bytes:
         count -= 1
     return [batch(count) for _ in range(DISTINCT_BATCHES)], count
@@ -105,12 +105,12 @@ class _ProduceConnection:
     partition: int
     frames: list[tuple[bytes, bytearray]]
     """(head, batch) of each request."""
-    answer_bytes: int
+    response_bytes: int
     """Size of a response without an error, with its length prefix."""
     error_at: int
     """Position of the error code in a response, counted after its length prefix."""
     is_encrypted: bool = False
-    buffer: bytearray = field(default_factory=lambda: bytearray(ANSWERS_BYTES))
+    buffer: bytearray = field(default_factory=lambda: bytearray(RESPONSES_BYTES))
     held: int = 0
     """Bytes in `buffer`: the beginning of a response that is not complete yet."""
     next_frame: int = 0
@@ -153,7 +153,7 @@ class _ProduceConnection:
                 break
             at = position + 4 + self.error_at
             code = int.from_bytes(self.buffer[at : at + 2], "big", signed=True)
-            if code or size != self.answer_bytes:
+            if code or size != self.response_bytes:
                 raise ApiError(
                     ErrorCode(code), f"partition {self.partition} refused: {ErrorCode(code).name}"
                 )
@@ -191,7 +191,7 @@ class Connections:
                     connected(leaders[partition], security, STUCK_S),
                     partition,
                     frames,
-                    4 + answer_size(topic),
+                    4 + response_size(topic),
                     error_position(topic),
                     security is not None and security.is_encrypted,
                 )
@@ -228,9 +228,9 @@ class Connections:
             is_over = time.perf_counter() >= deadline
             for descriptor, _ in ready:
                 connection = self._connections[descriptor]
-                answered = connection.receive(latencies)
-                open_requests -= answered
-                more = 0 if is_over else min(answered, batches_left)
+                responses = connection.receive(latencies)
+                open_requests -= responses
+                more = 0 if is_over else min(responses, batches_left)
                 if more:
                     connection.send(more)
                     batches_left -= more
@@ -277,7 +277,7 @@ def error_position(topic: str) -> int:
     return 4 + 4 + 2 + len(topic.encode()) + 4 + 4
 
 
-def answer_size(topic: str) -> int:
+def response_size(topic: str) -> int:
     """Size of a response without its length prefix. After the error code follow the base offset,
     the append time, the log start offset, and the throttle time."""
     return error_position(topic) + 2 + 8 + 8 + 8 + 4

@@ -1,12 +1,12 @@
 """The state and the events of any Kafka cluster, from Kafka's own requests. Nothing here writes.
 
 watch       `ExternalWatch`: connects, and returns snapshots and events
-rounds      decides which question is asked when, and of which broker
-asking      what a question is, and how it fails
-layout      the questions about brokers, topics, leaders and ISRs
-offsets     the questions about offsets, lag, rates and open transactions
-details     the questions about sizes, settings, the controller, reassignments and ELRs
-groups      the question about consumer groups, whose answers become events
-known       what the answers have said so far
+rounds      decides which query runs when, and at which broker
+asking      what a query is, and how it fails
+layout      the queries about brokers, topics, leaders and ISRs
+offsets     the queries about offsets, lag, rates and open transactions
+details     the queries about sizes, settings, the controller, reassignments and ELRs
+groups      the query about consumer groups, whose responses become events
+known       what the responses have said so far
 composing   makes a `ClusterSnapshot` of that
 """

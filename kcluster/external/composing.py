@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from kcluster.external import offsets
-from kcluster.external.known import Known, Partition
+from kcluster.external.known import ClusterState, Partition
 from kcluster.model import address_text, printable, topic_id_text
 from kcluster.observe.problems import PartitionCounts, partition_problems
 from kcluster.observe.snapshot import (
@@ -24,19 +24,19 @@ HELD_MS = 1_000
 
 
 def compose(
-    known: Known, name: str, bootstrap: str, unknown: dict[str, str], at_ms: int
+    state: ClusterState, name: str, bootstrap: str, unknown: dict[str, str], at_ms: int
 ) -> ClusterSnapshot:
     """`at_ms` is the wall clock time."""
     statuses = []
     rates: dict[str, dict[int, float]] = {}
-    answering = {id for id, each in known.brokers.items() if each.answers}
-    for each in known.partitions:
-        each.status = each.status or _partition(known, each, at_ms)
+    responding = {id for id, each in state.brokers.items() if each.responds}
+    for each in state.partitions:
+        each.status = each.status or _partition(state, each, at_ms)
         statuses.append(each.status)
-        if each.records_per_s is not None and each.status.leader in answering:
+        if each.records_per_s is not None and each.status.leader in responding:
             rates.setdefault(each.topic, {})[each.number] = each.records_per_s
-    brokers = _brokers(known, statuses)
-    silent = {id: each.silence for id, each in known.brokers.items() if each.silence}
+    brokers = _brokers(state, statuses)
+    silent = {id: each.silence for id, each in state.brokers.items() if each.silence}
     counts = PartitionCounts(
         sum(each.is_offline for each in statuses),
         sum(each.is_under_replicated for each in statuses),
@@ -56,7 +56,7 @@ def compose(
         name,
         "unavailable" if counts.offline or is_cut_off else "degraded" if problems else "ok",
         problems,
-        known.cluster_id or "",
+        state.cluster_id or "",
         bootstrap,
         "",
         SupervisorStatus(0),
@@ -64,23 +64,23 @@ def compose(
         brokers,
         statuses,
         at_ms=at_ms,
-        events=dict(known.counts),
+        events=dict(state.counts),
         topic_settings={
-            name: each.settings for name, each in known.topics.items() if each.settings
+            name: each.settings for name, each in state.topics.items() if each.settings
         },
         external=ExternalStatus(
-            known.every_ms,
-            known.controller,
+            state.every_ms,
+            state.controller,
             unknown,
-            offsets.slices(known) * offsets.ROUND_MS,
+            offsets.slices(state) * offsets.ROUND_MS,
             rates,
             silent,
         ),
     )
 
 
-def _partition(known: Known, partition: Partition, at_ms: int) -> PartitionStatus:
-    described, topic, held = partition.described, known.topics[partition.topic], partition.held_back
+def _partition(state: ClusterState, partition: Partition, at_ms: int) -> PartitionStatus:
+    described, topic, held = partition.described, state.topics[partition.topic], partition.held_back
     return PartitionStatus(
         partition.topic,
         partition.number,
@@ -88,7 +88,7 @@ def _partition(known: Known, partition: Partition, at_ms: int) -> PartitionStatu
         described.leader_epoch,
         described.isr_nodes,
         [id for id in partition.elr if id not in described.isr_nodes],
-        [_replica(known, partition, id) for id in described.replica_nodes],
+        [_replica(state, partition, id) for id in described.replica_nodes],
         topic_id_text(topic.id) if any(topic.id) else "",
         adding=partition.adding,
         removing=partition.removing,
@@ -98,8 +98,8 @@ def _partition(known: Known, partition: Partition, at_ms: int) -> PartitionStatu
     )
 
 
-def _replica(known: Known, partition: Partition, id: int) -> ReplicaStatus:
-    described, broker = partition.described, known.brokers.get(id)
+def _replica(state: ClusterState, partition: Partition, id: int) -> ReplicaStatus:
+    described, broker = partition.described, state.brokers.get(id)
     end, _ = partition.ends.get(id, (None, 0))
     size = partition.sizes.get(id)
     if id == described.leader_id:
@@ -117,24 +117,24 @@ def _replica(known: Known, partition: Partition, id: int) -> ReplicaStatus:
     return ReplicaStatus(id, role, log_end=end, lag=partition.lags.get(id), size=size)
 
 
-def _brokers(known: Known, partitions: list[PartitionStatus]) -> list[BrokerStatus]:
+def _brokers(state: ClusterState, partitions: list[PartitionStatus]) -> list[BrokerStatus]:
     leads = Counter(each.leader for each in partitions)
-    replicas: dict[int, list[ReplicaStatus]] = {id: [] for id in known.brokers}
+    replicas: dict[int, list[ReplicaStatus]] = {id: [] for id in state.brokers}
     for partition in partitions:
         for replica in partition.replicas:
             replicas.setdefault(replica.broker, []).append(replica)
-    found = []
-    for id, each in sorted(known.brokers.items()):
+    brokers = []
+    for id, each in sorted(state.brokers.items()):
         sizes = [own.size for own in replicas[id] if own.size is not None]
         lags = [own.lag for own in replicas[id] if own.lag is not None and own.role != "leader"]
-        state = "running" if each.is_listed else "fenced" if each.is_fenced else "gone"
-        found.append(
+        status = "running" if each.is_listed else "fenced" if each.is_fenced else "gone"
+        brokers.append(
             BrokerStatus(
-                id, None, state, each.host, each.port, "",
-                is_fenced=None if state == "gone" else each.is_fenced, leads=leads[id],
+                id, None, status, each.host, each.port, "",
+                is_fenced=None if status == "gone" else each.is_fenced, leads=leads[id],
                 replicas=len(replicas[id]), size=sum(sizes) if sizes else None,
                 max_lag=max(lags, default=None), rack=each.rack, disk_used=each.disk_used,
                 disk_free=each.disk_free,
             )
         )  # fmt: skip
-    return found
+    return brokers

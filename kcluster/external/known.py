@@ -1,4 +1,4 @@
-"""What the answers of a cluster have said so far, and the events that their differences show."""
+"""What the responses of a cluster have said so far, and the events that their differences show."""
 
 from __future__ import annotations
 
@@ -63,25 +63,25 @@ class Broker:
     port: int = 0
     rack: str | None = None
     is_listed: bool = False
-    """Whether Metadata has it, which means that the controller takes it for alive."""
+    """Whether Metadata lists the broker, which means that the controller takes it for alive."""
     is_fenced: bool = False
-    answers: bool = False
+    responds: bool = False
     silence: str = ""
-    """Why it does not answer. Empty when it does, and before it was asked."""
+    """Why the broker does not respond. Empty when it does, and before the first request."""
     heard_ms: int | None = None
-    """When it last answered. None after a request without a response."""
+    """When the broker last responded. None after a request without a response."""
     offsets_round: int | None = None
-    """The last round in which it told offsets. None when it has to tell all of them."""
+    """The last round in which the broker reported offsets. None when all of them are due."""
     has_failed_offsets: bool = False
     """Whether the last request for the log end offsets of its replicas has no response."""
     disk_used: int | None = None
     disk_free: int | None = None
 
 
-class Known:
+class ClusterState:
     def __init__(self) -> None:
         self.now_ms = 0
-        """The monotonic time, which `rounds` sets before it continues a question."""
+        """The monotonic time, which `rounds` sets before it continues a query."""
         self.cluster_id: str | None = None
         """The id is None before the first Metadata response."""
         self.brokers: dict[int, Broker] = {}
@@ -93,14 +93,14 @@ class Known:
         self.forwarder = NO_BROKER
         """The broker that Metadata names for requests to the controller."""
         self.unknown: dict[str, str] = {}
-        """Parts that are missing although their questions were answered, with the reason."""
+        """Parts that are missing although their queries have succeeded, with the reason."""
         self.followers_due_ms = 0
         """Followers are not asked for their offsets before this time."""
-        self.have_followers_answered = False
+        self.have_followers_responded = False
         self.is_doubted = False
         """Whether a broker has denied that it leads a partition, since the last Metadata."""
         self.wanted: set[str] = set()
-        """Parts that an answer has made worth asking for at once."""
+        """Parts that a response has made worth asking for at once."""
         self.events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
         self.counts: Counter[str] = Counter()
 
@@ -114,16 +114,16 @@ class Known:
         return (self.cluster_id or "").startswith("redpanda.")
 
     def partition(self, topic: str, number: int) -> Partition | None:
-        found = self.topics.get(topic)
-        return None if found is None else found.partitions.get(number)
+        stored = self.topics.get(topic)
+        return None if stored is None else stored.partitions.get(number)
 
-    def answered(self, topics: list[Any]) -> Iterator[tuple[Partition, Any]]:
+    def entries_in(self, topics: list[Any]) -> Iterator[tuple[Partition, Any]]:
         """The entries for partitions in the topics of a response, each with its partition. Those of
         partitions that are not known are left out."""
         for topic in topics:
             for entry in topic.partitions:
-                if found := self.partition(topic.name, entry.partition_index):
-                    yield found, entry
+                if partition := self.partition(topic.name, entry.partition_index):
+                    yield partition, entry
 
     def change_all(self) -> None:
         for each in self.partitions:

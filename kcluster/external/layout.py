@@ -1,4 +1,4 @@
-"""The questions about brokers, topics, leaders and ISRs, and the events that their answers show.
+"""The queries about brokers, topics, leaders and ISRs, and the events that their responses show.
 
 Brokers learn of changes at different times. So an older leader epoch of a topic is ignored, and a
 topic counts as deleted only when a second broker misses it, too.
@@ -11,7 +11,7 @@ from typing import Final
 from kcluster.client_core.admin import Operation
 from kcluster.errors import ErrorCode
 from kcluster.external.asking import Channel, QueryFailed, Unsupported, check
-from kcluster.external.known import Broker, Known, Partition, Topic
+from kcluster.external.known import Broker, ClusterState, Partition, Topic
 from kcluster.model import counted
 from kcluster.wire.events import isr_text, leader_text, replicas_text
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
@@ -24,10 +24,10 @@ from kcluster.wire.messages.metadata import (
 )
 
 HEARD_MS: Final = 5_000
-"""A broker that has answered nothing for this long gets a request of its own."""
+"""A broker that has sent no response for this long gets a request of its own."""
 
-CHANGES_TOLD_MAX: Final = 2_000
-"""So many partitions get events from one look. One more event counts the others."""
+CHANGES_MAX: Final = 2_000
+"""So many partitions get events from one poll. One more event counts the others."""
 
 
 def _request(names: list[str] | None) -> MetadataRequest:
@@ -35,58 +35,60 @@ def _request(names: list[str] | None) -> MetadataRequest:
     return MetadataRequest(topics=topics, allow_auto_topic_creation=False)
 
 
-def metadata(known: Known, channel: Channel) -> Operation[None]:
-    response: MetadataResponse = yield from channel.send(_request(None), len(known.partitions) // 4)
+def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
+    response: MetadataResponse = yield from channel.send(_request(None), len(state.partitions) // 4)
     check(response.error_code, "DESCRIBE")
     if not response.brokers:
         raise QueryFailed("a broker answers, but it lists no brokers")
-    missing = yield from _missing(known, channel, {each.name for each in response.topics})
-    is_first = known.cluster_id is None
-    known.cluster_id, known.forwarder = response.cluster_id or "", response.controller_id
-    if known.is_redpanda:
+    missing = yield from _missing(state, channel, {each.name for each in response.topics})
+    is_first = state.cluster_id is None
+    state.cluster_id, state.forwarder = response.cluster_id or "", response.controller_id
+    if state.is_redpanda:
         # Redpanda's src/v/kafka/server/handlers/metadata.cc
-        known.unknown["ISR"] = "Redpanda reports all replicas as in sync"
-    _take_brokers(known, response, is_first=is_first)
+        state.unknown["ISR"] = "Redpanda reports all replicas as in sync"
+    _store_brokers(state, response, is_first=is_first)
     for name, code in missing.items():
         if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            known.note("topic", "TopicDeleted", "deleted", name)
-            del known.topics[name]
+            state.note("topic", "TopicDeleted", "deleted", name)
+            del state.topics[name]
         elif code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-            known.note("topic", "TopicHidden", "hidden: the user may not describe it", name)
-            del known.topics[name]
+            state.note("topic", "TopicHidden", "hidden: the user may not describe it", name)
+            del state.topics[name]
     changes = [
         change
         for each in response.topics
         if each.name and each.partitions
-        for change in _take_topic(known, each.name, each, is_first=is_first)
+        for change in _store_topic(state, each.name, each, is_first=is_first)
     ]
-    for partition, before in changes[:CHANGES_TOLD_MAX]:
-        _tell(known, partition, before)
-    if len(changes) > CHANGES_TOLD_MAX:
-        more = counted(len(changes) - CHANGES_TOLD_MAX, "more partition")
-        known.note("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
+    for partition, before in changes[:CHANGES_MAX]:
+        _note_changes(state, partition, before)
+    if len(changes) > CHANGES_MAX:
+        more = counted(len(changes) - CHANGES_MAX, "more partition")
+        state.note("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
     if changes:
-        known.wanted |= {"ELR", "reassignments"}
-    known.partitions = [
+        state.wanted |= {"ELR", "reassignments"}
+    state.partitions = [
         partition
-        for _, topic in sorted(known.topics.items())
+        for _, topic in sorted(state.topics.items())
         for _, partition in sorted(topic.partitions.items())
     ]
-    assigned = {id for each in known.partitions for id in each.described.replica_nodes}
+    assigned = {id for each in state.partitions for id in each.described.replica_nodes}
     # A broker that has no replicas and is not registered was removed from the cluster.
-    kept = assigned | {id for id, b in known.brokers.items() if b.is_listed or b.is_fenced}
-    known.brokers = {id: known.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
+    kept = assigned | {id for id, b in state.brokers.items() if b.is_listed or b.is_fenced}
+    state.brokers = {id: state.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
 
 
-def _missing(known: Known, channel: Channel, listed: set[str | None]) -> Operation[dict[str, int]]:
+def _missing(
+    state: ClusterState, channel: Channel, listed: set[str | None]
+) -> Operation[dict[str, int]]:
     """The known topics that are not `listed` and that other brokers miss, too, with the error code.
     Only a request with names tells a deleted topic from one that the user may not see."""
-    missing = dict.fromkeys(sorted(known.topics.keys() - listed), 0)
-    answering = [id for id, each in known.brokers.items() if each.answers] or [channel.broker]
+    missing = dict.fromkeys(sorted(state.topics.keys() - listed), 0)
+    responding = [id for id, each in state.brokers.items() if each.responds] or [channel.broker]
     # Brokers take turns, since one may lag behind for long. Of two, one is not the channel's
     # broker, whose id is not known at a bootstrap address.
-    turn = known.now_ms // known.every_ms % len(answering)
-    for id in (answering[turn:] + answering[:turn])[:2]:
+    turn = state.now_ms // state.every_ms % len(responding)
+    for id in (responding[turn:] + responding[:turn])[:2]:
         if not missing:
             break
         try:
@@ -97,36 +99,36 @@ def _missing(known: Known, channel: Channel, listed: set[str | None]) -> Operati
     return missing
 
 
-def _take_brokers(known: Known, response: MetadataResponse, *, is_first: bool) -> None:
-    before = {id for id, each in known.brokers.items() if each.is_listed}
+def _store_brokers(state: ClusterState, response: MetadataResponse, *, is_first: bool) -> None:
+    before = {id for id, each in state.brokers.items() if each.is_listed}
     listed = {each.node_id: each for each in response.brokers}
     for id in sorted(before - listed.keys()):
-        gone = known.brokers[id]
-        gone.is_listed, gone.answers, gone.silence, gone.heard_ms = False, False, "", None
+        gone = state.brokers[id]
+        gone.is_listed, gone.responds, gone.silence, gone.heard_ms = False, False, "", None
         text = "left the cluster: it was stopped, fenced or removed"
-        known.note("broker", "BrokerFenced", text, broker=id, broker_id=id)
+        state.note("broker", "BrokerFenced", text, broker=id, broker_id=id)
     for id, each in listed.items():
         if id not in before and not is_first:
-            text = "is back in the cluster" if id in known.brokers else "joined the cluster"
-            known.note("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
-        broker = known.brokers.setdefault(id, Broker())
+            text = "is back in the cluster" if id in state.brokers else "joined the cluster"
+            state.note("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
+        broker = state.brokers.setdefault(id, Broker())
         broker.host, broker.port, broker.rack = each.host, each.port, each.rack
         broker.is_listed, broker.is_fenced = True, False
     if before != listed.keys():
-        known.wanted |= {"fenced brokers", "controller"}
-        known.change_all()
+        state.wanted |= {"fenced brokers", "controller"}
+        state.change_all()
 
 
-def _take_topic(
-    known: Known, name: str, described: MetadataResponseTopic, *, is_first: bool
+def _store_topic(
+    state: ClusterState, name: str, described: MetadataResponseTopic, *, is_first: bool
 ) -> list[tuple[Partition, MetadataResponsePartition]]:
     """Returns the partitions that have changed, each with its former description."""
-    topic, id = known.topics.get(name), described.topic_id
+    topic, id = state.topics.get(name), described.topic_id
     if topic is not None and any(id) and any(topic.id) and id != topic.id:
-        known.note("topic", "TopicDeleted", "deleted, and created again", name)
+        state.note("topic", "TopicDeleted", "deleted, and created again", name)
         topic = None
     if topic is None:
-        topic = known.topics[name] = Topic(id)
+        topic = state.topics[name] = Topic(id)
     topic.id, count, changes = id if any(id) else topic.id, len(topic.partitions), []
     for now in described.partitions:
         now.isr_nodes.sort()
@@ -146,52 +148,58 @@ def _take_topic(
             for each in described.partitions
         }
     if total > count and not is_first:
-        known.wanted.add("settings")
+        state.wanted.add("settings")
         if count:
             text = f"{counted(total - count, 'partition')} added, {total:,} in total"
-            known.note("topic", "PartitionsAdded", text, name, before=count, partitions=total)
+            state.note("topic", "PartitionsAdded", text, name, before=count, partitions=total)
         else:
             factor = len(described.partitions[0].replica_nodes)
             text = f"appeared: {counted(total, 'partition')}, replication factor {factor}"
-            known.note(
+            state.note(
                 "topic", "TopicCreated", text, name, partitions=total, replication_factor=factor
             )
     return changes
 
 
-def _tell(known: Known, partition: Partition, before: MetadataResponsePartition) -> None:
+def _note_changes(
+    state: ClusterState, partition: Partition, before: MetadataResponsePartition
+) -> None:
     now, key = partition.described, (partition.topic, partition.number)
     if now.replica_nodes != before.replica_nodes:
         old, new = before.replica_nodes, now.replica_nodes
         text = f"replicas {replicas_text(old)} → {replicas_text(new)}"
-        known.note("reassign", "ReplicasChanged", text, *key, before=old, replicas=new)
+        state.note("reassign", "ReplicasChanged", text, *key, before=old, replicas=new)
     if now.leader_id != before.leader_id:
         text = f"leader {leader_text(before.leader_id)} → {leader_text(now.leader_id)}"
         if now.leader_epoch >= 0:
             text += f", epoch {now.leader_epoch}"
         # Redpanda's epoch is a Raft term, which also rises with elections that nobody wins.
         changes = now.leader_epoch - before.leader_epoch
-        if changes > 1 and before.leader_epoch >= 0 and not known.is_redpanda:
+        if changes > 1 and before.leader_epoch >= 0 and not state.is_redpanda:
             text += f", after {changes} changes since the last look"
-        known.note(
+        state.note(
             "election", "Elected", text, *key, before=before.leader_id, leader=now.leader_id,
             leader_epoch=now.leader_epoch,
         )  # fmt: skip
     elif 0 <= before.leader_epoch < now.leader_epoch and now.replica_nodes == before.replica_nodes:
         text = f"epoch {before.leader_epoch} → {now.leader_epoch}"
         text += f", leader {leader_text(now.leader_id)} at both looks"
-        known.note("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
-    if now.isr_nodes != before.isr_nodes and not known.is_redpanda:
+        state.note("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
+    if now.isr_nodes != before.isr_nodes and not state.is_redpanda:
         old, new = before.isr_nodes, now.isr_nodes
         event = "IsrShrunk" if set(old) - set(new) else "IsrExpanded"
-        known.note("isr", event, f"{isr_text(old)} → {isr_text(new)}", *key, before=old, isr=new)
+        state.note("isr", event, f"{isr_text(old)} → {isr_text(new)}", *key, before=old, isr=new)
 
 
-def presence(known: Known, channel: Channel) -> Operation[None]:
-    """Whether a broker answers this client. A killed one stays listed for about 10 s."""
+def presence(state: ClusterState, channel: Channel) -> Operation[None]:
+    """Whether a broker responds to this client. A killed one stays listed for about 10 s."""
     id = channel.broker
-    broker = known.brokers[id]
-    if broker.answers and broker.heard_ms is not None and known.now_ms < broker.heard_ms + HEARD_MS:
+    broker = state.brokers[id]
+    if (
+        broker.responds
+        and broker.heard_ms is not None
+        and state.now_ms < broker.heard_ms + HEARD_MS
+    ):
         return
     silence = ""
     try:
@@ -200,31 +208,31 @@ def presence(known: Known, channel: Channel) -> Operation[None]:
         silence = str(error)
     if not broker.is_listed:
         return
-    if silence and broker.answers:
-        known.note("broker", "BrokerSilent", f"does not answer: {silence}", broker=id)
+    if silence and broker.responds:
+        state.note("broker", "BrokerSilent", f"does not answer: {silence}", broker=id)
     elif broker.silence and not silence:
-        known.note("broker", "BrokerAnswers", "answers again", broker=id)
+        state.note("broker", "BrokerAnswers", "answers again", broker=id)
     if bool(silence) != bool(broker.silence):
-        known.change_all()
-        known.wanted.add("controller")
-    broker.answers, broker.silence = not silence, silence
+        state.change_all()
+        state.wanted.add("controller")
+    broker.responds, broker.silence = not silence, silence
     if silence:
         raise QueryFailed(silence)
 
 
-def fenced_brokers(known: Known, channel: Channel) -> Operation[None]:
+def fenced_brokers(state: ClusterState, channel: Channel) -> Operation[None]:
     """Which of the brokers that Metadata leaves out are registered (KIP-1073, Kafka 4.0). Without
-    an answer they count as gone, so an older cluster lacks nothing."""
+    a response they count as gone, so an older cluster lacks nothing."""
     try:
         response = yield from channel.send(DescribeClusterRequest(include_fenced_brokers=True))
     except Unsupported:
         return
     check(response.error_code, "DESCRIBE on the cluster")
-    for broker in known.brokers.values():
+    for broker in state.brokers.values():
         broker.is_fenced = False
     for each in response.brokers:
         if each.is_fenced:
-            broker = known.brokers.setdefault(each.broker_id, Broker())
+            broker = state.brokers.setdefault(each.broker_id, Broker())
             if not broker.is_listed:
                 broker.host, broker.port, broker.rack = each.host, each.port, each.rack
                 broker.is_fenced = True

@@ -1,4 +1,4 @@
-"""The questions about offsets, the lag of followers, rates and open transactions.
+"""The queries about offsets, the lag of followers, rates and open transactions.
 
 Each round asks for the visible partitions, and for the next slice of all others. All brokers get
 their requests for the same partitions at the same time, so that log end offsets can be compared.
@@ -12,7 +12,7 @@ from kcluster.client_core.admin import Operation
 from kcluster.client_core.list_offsets import EARLIEST, LATEST, list_offsets_request
 from kcluster.errors import DENIALS, ErrorCode
 from kcluster.external.asking import Channel, Refused, check, lacks
-from kcluster.external.known import Known, Partition
+from kcluster.external.known import ClusterState, Partition
 from kcluster.model import TopicPartition, by_topic
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
@@ -24,41 +24,41 @@ SLICE: Final = 400
 """The number of partitions in a round, besides the visible ones."""
 
 FOLLOWERS_AGAIN_MS: Final = 60_000
-"""When followers refuse to tell their offsets, they are asked again after this time."""
+"""When followers refuse to report their offsets, they are asked again after this time."""
 
 ANY_REPLICA: Final = -2
-"""With this replica id, followers answer too, and tell their log end offset
+"""With this replica id, followers respond too, and report their log end offset
 (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`). The `offset_lag` of DescribeLogDirs is no substitute:
 it stays 0 for a follower that is behind."""
 
 
-def slices(known: Known) -> int:
+def slices(state: ClusterState) -> int:
     """The number of rounds in which each partition is asked for once."""
-    return max(1, -(-len(known.partitions) // SLICE))
+    return max(1, -(-len(state.partitions) // SLICE))
 
 
-def offsets(known: Known, channel: Channel) -> Operation[None]:
+def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
     id = channel.broker
-    broker, round = known.brokers[id], known.now_ms // ROUND_MS
-    count = slices(known)
+    broker, round = state.brokers[id], state.now_ms // ROUND_MS
+    count = slices(state)
     # A slow broker misses rounds, and then gets their slices, too.
     missed = count if broker.offsets_round is None else min(count, round - broker.offsets_round)
     turns = {(round - back) % count for back in range(missed)}
-    due = [known.partition(*key) for key in known.visible]
+    due = [state.partition(*key) for key in state.visible]
     for turn in sorted(turns):
-        due += known.partitions[turn * SLICE : (turn + 1) * SLICE]
+        due += state.partitions[turn * SLICE : (turn + 1) * SLICE]
     own = [each for each in dict.fromkeys(due) if each and id in each.described.replica_nodes]
     broker.offsets_round = round
     replicated = [each for each in own if len(each.described.replica_nodes) > 1]
-    if replicated and known.now_ms >= known.followers_due_ms:
+    if replicated and state.now_ms >= state.followers_due_ms:
         # A service may close the connection at this request. The others are then sent next time.
-        if not known.have_followers_answered and broker.has_failed_offsets:
-            _give_up_followers(known)
+        if not state.have_followers_responded and broker.has_failed_offsets:
+            _give_up_followers(state)
         else:
             broker.has_failed_offsets = True
             ends = dict.fromkeys(_keys(replicated), LATEST)
             request = list_offsets_request(ends, replica_id=ANY_REPLICA)
-            _take_ends(known, id, round, (yield from channel.send(request, len(ends))))
+            _store_ends(state, id, round, (yield from channel.send(request, len(ends))))
     broker.has_failed_offsets = False
     led = _keys([partition for partition in own if partition.described.leader_id == id])
     if not led:
@@ -69,15 +69,15 @@ def offsets(known: Known, channel: Channel) -> Operation[None]:
         return channel.send(request, len(led))
 
     # In this order, no offset can exceed the next one.
-    starts = _found(known, (yield from list_offsets(EARLIEST)))
-    stable = _found(known, (yield from list_offsets(LATEST, isolation_level=1)))
+    starts = _offsets_in(state, (yield from list_offsets(EARLIEST)))
+    stable = _offsets_in(state, (yield from list_offsets(LATEST, isolation_level=1)))
     response = yield from list_offsets(LATEST)
-    codes = {entry.error_code for _, entry in known.answered(response.topics)}
-    known.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
+    codes = {entry.error_code for _, entry in state.entries_in(response.topics)}
+    state.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
     if codes and codes <= DENIALS:
         raise Refused(lacks("DESCRIBE on topics"))
-    for partition, end in _found(known, response).items():
-        _take_high_watermark(known, partition, end, stable.get(partition))
+    for partition, end in _offsets_in(state, response).items():
+        _store_high_watermark(state, partition, end, stable.get(partition))
         partition.log_start = starts.get(partition, partition.log_start)
 
 
@@ -85,48 +85,50 @@ def _keys(partitions: list[Partition]) -> list[TopicPartition]:
     return [TopicPartition(partition.topic, partition.number) for partition in partitions]
 
 
-def _found(known: Known, response: Any) -> dict[Partition, int]:
+def _offsets_in(state: ClusterState, response: Any) -> dict[Partition, int]:
     """The offsets in a response. A partition with an error, as after an election, is left out, and
     so keeps its last values."""
     return {
         partition: entry.offset
-        for partition, entry in known.answered(response.topics)
+        for partition, entry in state.entries_in(response.topics)
         if not entry.error_code and entry.offset >= 0
     }
 
 
-def _take_ends(known: Known, id: int, round: int, response: Any) -> None:
-    ends = _found(known, response)
-    followed = [p for p, _ in known.answered(response.topics) if p.described.leader_id != id]
+def _store_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
+    ends = _offsets_in(state, response)
+    followed = [p for p, _ in state.entries_in(response.topics) if p.described.leader_id != id]
     if any(each in ends for each in followed):
-        known.have_followers_answered, known.followers_due_ms = True, 0
-        known.unknown.pop("follower lag", None)
-    elif followed and not known.have_followers_answered:
-        _give_up_followers(known)
+        state.have_followers_responded, state.followers_due_ms = True, 0
+        state.unknown.pop("follower lag", None)
+    elif followed and not state.have_followers_responded:
+        _give_up_followers(state)
     for partition, end in ends.items():
         partition.ends[id], partition.status = (end, round), None
         leader = partition.ends.get(partition.described.leader_id)
         if leader is None or leader[1] != round:
             continue
         for other, (other_end, other_round) in partition.ends.items():
-            # The last known position counts only for a broker that cannot tell a newer one.
-            broker = known.brokers.get(other)
-            if other_round == round or broker is None or not broker.answers:
+            # The last known position counts only for a broker that cannot report a newer one.
+            broker = state.brokers.get(other)
+            if other_round == round or broker is None or not broker.responds:
                 partition.lags[other] = max(0, leader[0] - other_end)
 
 
-def _give_up_followers(known: Known) -> None:
-    known.unknown["follower lag"] = "followers do not tell their offsets"
-    known.followers_due_ms = known.now_ms + FOLLOWERS_AGAIN_MS
+def _give_up_followers(state: ClusterState) -> None:
+    state.unknown["follower lag"] = "followers do not tell their offsets"
+    state.followers_due_ms = state.now_ms + FOLLOWERS_AGAIN_MS
 
 
-def _take_high_watermark(known: Known, partition: Partition, end: int, stable: int | None) -> None:
-    before, passed_ms = partition.high_watermark, known.now_ms - partition.sampled_ms
+def _store_high_watermark(
+    state: ClusterState, partition: Partition, end: int, stable: int | None
+) -> None:
+    before, passed_ms = partition.high_watermark, state.now_ms - partition.sampled_ms
     if before is None or end < before:
         partition.records_per_s = None
     elif passed_ms >= ROUND_MS // 4:
         partition.records_per_s = round((end - before) * 1000 / passed_ms, 3)
-    partition.high_watermark, partition.sampled_ms, partition.status = end, known.now_ms, None
+    partition.high_watermark, partition.sampled_ms, partition.status = end, state.now_ms, None
     if stable is None:
         return
     was_held = partition.is_held
@@ -135,14 +137,14 @@ def _take_high_watermark(known: Known, partition: Partition, end: int, stable: i
     if not partition.is_held:
         partition.held_back = None
     elif not was_held:
-        known.wanted.add("transactions")
+        state.wanted.add("transactions")
 
 
-def transactions(known: Known, channel: Channel) -> Operation[None]:
+def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
     """Which producers hold back the last stable offsets of this leader's partitions."""
     held = [
         each
-        for each in known.partitions
+        for each in state.partitions
         if each.is_held and each.held_back is None and each.described.leader_id == channel.broker
     ]
     if not held:
@@ -151,22 +153,22 @@ def transactions(known: Known, channel: Channel) -> Operation[None]:
     topics = [TopicRequest(name=name, partition_indexes=indexes[name]) for name in indexes]
     response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
     codes = set()
-    for partition, entry in known.answered(response.topics):
+    for partition, entry in state.entries_in(response.topics):
         codes.add(entry.error_code)
         for each in entry.active_producers:
             if partition.is_held and each.current_txn_start_offset == partition.last_stable_offset:
                 partition.held_back = HeldBack(each.producer_id, None, each.last_timestamp)
                 partition.status = None
-                known.wanted.add("transactional ids")
+                state.wanted.add("transactional ids")
     if codes & DENIALS:
         raise Refused(lacks("READ on a topic that may have an open transaction"))
 
 
-def transactional_ids(known: Known, channel: Channel) -> Operation[None]:
+def transactional_ids(state: ClusterState, channel: Channel) -> Operation[None]:
     """Names and ages of the transactions of these producers, if this broker coordinates them."""
     unnamed = {
         each.held_back.producer_id
-        for each in known.partitions
+        for each in state.partitions
         if each.held_back is not None and each.held_back.transactional_id is None
     }
     if not unnamed:
@@ -186,6 +188,6 @@ def transactional_ids(known: Known, channel: Channel) -> Operation[None]:
         for each in described.transaction_states
         if not each.error_code and each.transaction_start_time_ms > 0
     }
-    for partition in known.partitions:
+    for partition in state.partitions:
         if partition.held_back is not None and partition.held_back.producer_id in named:
             partition.held_back, partition.status = named[partition.held_back.producer_id], None

@@ -1,9 +1,9 @@
-"""Decides which question is asked when, and of which broker.
+"""Decides which query runs when, and at which broker.
 
 A job is one part of the state at one broker, or at any broker. It runs again some time after it has
 ended, so its rounds never overlap. A connection serves one job at a time: a timeout, which closes
 the connection, then hits no other job. Metadata and offsets use the first connection to a broker,
-and everything that may be slow uses the second. A broker that does not answer gets only the small
+and everything that may be slow uses the second. A broker that does not respond gets only the small
 request of `layout.presence`.
 """
 
@@ -19,7 +19,7 @@ from kcluster.client_core.exchange import Exchange, second_connection
 from kcluster.external import details, layout, offsets
 from kcluster.external.asking import REFUSED_MS, Channel, QueryFailed, Refused
 from kcluster.external.groups import Groups
-from kcluster.external.known import Known
+from kcluster.external.known import ClusterState
 
 QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
 """The timeouts on the first and on the second connection. They double with each failure."""
@@ -27,20 +27,20 @@ QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
 NO_DEADLINE_MS: Final = 1 << 60
 """A query needs no deadline: each of its requests has a timeout, and none is repeated."""
 
-DOUBTED_LOOKS: Final = 3
-"""When brokers have denied their leaderships before so many looks, the broker that tells the
+DOUBTED_POLLS: Final = 3
+"""When brokers have denied their leaderships before so many polls, the broker that returns the
 metadata may be cut off from the controller, and another one is asked."""
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
     name: str
-    query: Callable[[Known, Channel], Operation[None]]
-    looks: int = 1
-    """The question is asked once in this many looks at the metadata."""
+    query: Callable[[ClusterState, Channel], Operation[None]]
+    polls: int = 1
+    """The query runs once in this many polls of the metadata."""
     is_of_each_broker: bool = False
     is_quick: bool = False
-    """Whether it uses the first connection."""
+    """Whether the query uses the first connection."""
 
 
 METADATA: Final = Part("metadata", layout.metadata, is_quick=True)
@@ -66,14 +66,14 @@ PARTS: Final = (
 class _Job:
     part: Part
     broker: int | None
-    """The broker to ask; None if any broker can answer."""
+    """The broker to ask; None if any broker can respond."""
     due_ms: int = 0
     is_wanted: bool = True
-    """Whether it has to begin once more before the state is complete."""
+    """Whether the job has to begin once more before the state is complete."""
     connection: int | None = None
     """The connection on which the job runs; None while it does not run."""
     is_awaited: bool = False
-    """Whether it runs because it was wanted."""
+    """Whether the job runs because it was wanted."""
     failures: int = 0
     why: str = ""
     """The reason of the last failure."""
@@ -91,8 +91,8 @@ class Rounds:
     def __init__(self, bootstrap: list[int], *, follows_groups: bool) -> None:
         self.exchange: Exchange = _Exchange(bootstrap)
         self.admin = AdminCore(self.exchange)
-        self.known = Known()
-        self.answers = 0
+        self.state = ClusterState()
+        self.responses = 0
         """The number of responses so far."""
         self._bootstrap, self._parts = bootstrap, list(PARTS)
         if follows_groups:
@@ -104,14 +104,14 @@ class Rounds:
         self._informant = bootstrap[0]
         """The broker that is asked for the metadata. It stays the same until it fails."""
         self._failed: dict[int, str] = {}
-        """The brokers that have failed at that since the last answer, with the reason."""
+        """The brokers at which a poll has failed since the last success, with the reason."""
         self.outage = ""
-        """Why no broker answers, once each has been tried. Empty while one does."""
-        self._doubted_looks = 0
+        """Why no broker responds, once each has been tried. Empty while one does."""
+        self._doubted_polls = 0
 
     @property
     def is_complete(self) -> bool:
-        """Whether each part that is wanted has been asked for, at the brokers that answer."""
+        """Whether each part that is wanted has been asked for, at the brokers that respond."""
         return not any(
             (job.is_wanted or job.is_awaited) and self._broker_for(job) is not None
             for job in self._jobs.values()
@@ -119,13 +119,13 @@ class Rounds:
 
     def want_all(self) -> None:
         """Ask for everything at once, except for what was refused. A broker that does not
-        answer is not waited for again."""
+        respond is not waited for again."""
         for job in self._jobs.values():
             if not (job.part is PRESENCE and job.failures):
                 self._want(job)
-        for broker in self.known.brokers.values():
+        for broker in self.state.brokers.values():
             broker.heard_ms = broker.offsets_round = None
-        for topic in self.known.topics.values():
+        for topic in self.state.topics.values():
             if not topic.hides_settings:
                 topic.settings_due_ms = 0
 
@@ -138,10 +138,10 @@ class Rounds:
             and job.part not in (METADATA, PRESENCE)
             and self._broker_for(job) is not None
         }
-        return dict(sorted((failed | self.known.unknown).items()))
+        return dict(sorted((failed | self.state.unknown).items()))
 
     def tick(self, now_ms: int) -> None:
-        self.known.now_ms = now_ms
+        self.state.now_ms = now_ms
         self.admin.tick(now_ms)
         if self.exchange.has_silent:
             # The driver closes these connections next, and new requests would be lost with them.
@@ -157,28 +157,28 @@ class Rounds:
     # --- choosing
 
     def _due(self) -> list[_Job]:
-        return [job for job in self._jobs.values() if job.due_ms <= self.known.now_ms]
+        return [job for job in self._jobs.values() if job.due_ms <= self.state.now_ms]
 
     def _want(self, job: _Job) -> None:
         if not job.is_refused:
             job.due_ms, job.is_wanted = 0, True
 
     def _broker_for(self, job: _Job) -> int | None:
-        """The broker that a job asks now; None while no suitable broker answers."""
-        known = self.known
+        """The broker that a job asks now; None while no suitable broker responds."""
+        state = self.state
         if job is self._metadata:
             return self._informant
         if job.broker is not None:
-            broker = known.brokers.get(job.broker)
-            is_asked = broker and (broker.is_listed if job.part is PRESENCE else broker.answers)
+            broker = state.brokers.get(job.broker)
+            is_asked = broker and (broker.is_listed if job.part is PRESENCE else broker.responds)
             return job.broker if is_asked else None
-        answering = [id for id, each in known.brokers.items() if each.answers]
-        if job.part is REASSIGNMENTS and known.forwarder in answering:
-            return known.forwarder  # With ZooKeeper, only the controller answers.
-        if answering:
-            return answering[job.failures % len(answering)]
+        responding = [id for id, each in state.brokers.items() if each.responds]
+        if job.part is REASSIGNMENTS and state.forwarder in responding:
+            return state.forwarder  # With ZooKeeper, only the controller responds.
+        if responding:
+            return responding[job.failures % len(responding)]
         # The advertised addresses may be out of reach, unlike the bootstrap address.
-        is_cut_off = all(each.silence for each in known.brokers.values() if each.is_listed)
+        is_cut_off = all(each.silence for each in state.brokers.values() if each.is_listed)
         return self._informant if is_cut_off and not self._metadata.failures else None
 
     def _connection(self, job: _Job, broker: int) -> int:
@@ -205,43 +205,43 @@ class Rounds:
             self.exchange, broker, job.part.is_quick, min(timeout_ms, TIMEOUT_MS_MAX),
             partial(self._note_outcome, job),
         )  # fmt: skip
-        self.admin.start(self._run_query(job, channel), self.known.now_ms, NO_DEADLINE_MS)
+        self.admin.start(self._run_query(job, channel), self.state.now_ms, NO_DEADLINE_MS)
         return True
 
     def _run_query(self, job: _Job, channel: Channel) -> Operation[None]:
         try:
-            yield from job.part.query(self.known, channel)
+            yield from job.part.query(self.state, channel)
         except QueryFailed as error:
             self._end_job(job, error)
         else:
             self._end_job(job, None)
 
     def _note_outcome(self, job: _Job, broker: int, has_responded: bool) -> None:
-        self.answers += 1
-        if broker in self.known.brokers:
-            self.known.brokers[broker].heard_ms = self.known.now_ms if has_responded else None
+        self.responses += 1
+        if broker in self.state.brokers:
+            self.state.brokers[broker].heard_ms = self.state.now_ms if has_responded else None
             if not has_responded and job.part is not PRESENCE:
                 self._want(self._jobs.get((PRESENCE.name, broker), job))
 
     def _end_job(self, job: _Job, error: QueryFailed | None) -> None:
-        known = self.known
+        state = self.state
         self._busy -= {job.connection}
         job.connection, job.is_awaited = None, False
         job.why, job.is_refused = str(error or ""), isinstance(error, Refused)
         is_back = job.part in (METADATA, PRESENCE) and job.failures > 0 and error is None
         job.failures = job.failures + 1 if error else 0
-        pause_ms = job.part.looks * known.every_ms
+        pause_ms = job.part.polls * state.every_ms
         if job.part is OFFSETS:
             # All brokers begin their rounds at the same time.
-            pause_ms = offsets.ROUND_MS - known.now_ms % offsets.ROUND_MS
+            pause_ms = offsets.ROUND_MS - state.now_ms % offsets.ROUND_MS
         if job is self._metadata:
             pause_ms = self._after_metadata(error)
         elif job.is_refused:
             pause_ms, job.is_wanted = REFUSED_MS, False
         elif job.failures > 1 and job.part is not PRESENCE:
-            pause_ms = min(max(pause_ms, known.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
-        job.due_ms = 0 if job.is_wanted else known.now_ms + pause_ms
-        wanted, known.wanted = known.wanted, set()
+            pause_ms = min(max(pause_ms, state.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
+        job.due_ms = 0 if job.is_wanted else state.now_ms + pause_ms
+        wanted, state.wanted = state.wanted, set()
         if not (wanted or is_back or job is self._metadata):
             return
         for other in self._jobs.values():
@@ -254,14 +254,14 @@ class Rounds:
                 self._want(other)
 
     def _candidates(self) -> list[int]:
-        """Who may be asked for the metadata: those that are known to answer first."""
-        brokers = self.known.brokers
+        """The brokers that may be asked for the metadata. Those that respond come first."""
+        brokers = self.state.brokers
         reachable = [id for id, each in brokers.items() if each.is_listed]
-        return sorted(reachable, key=lambda each: not brokers[each].answers) + self._bootstrap
+        return sorted(reachable, key=lambda each: not brokers[each].responds) + self._bootstrap
 
     def _after_metadata(self, error: QueryFailed | None) -> int:
-        """Choose the broker for the next look, and return the pause before it."""
-        known = self.known
+        """Choose the broker for the next poll, and return the pause before it."""
+        state = self.state
         if error is not None:
             self._failed[self._informant] = str(error)
             if left := [id for id in self._candidates() if id not in self._failed]:
@@ -271,15 +271,15 @@ class Rounds:
             self._informant, self._failed = self._candidates()[0], {}
             return min(100 * self._metadata.failures, 1000)
         self._failed, self.outage = {}, ""
-        self._doubted_looks += known.is_doubted
-        known.is_doubted = False
-        if self._doubted_looks >= DOUBTED_LOOKS:
-            answering = [id for id, each in known.brokers.items() if each.answers]
-            later = [id for id in answering if id > self._informant]
-            self._informant, self._doubted_looks = [*later, *answering, self._informant][0], 0
+        self._doubted_polls += state.is_doubted
+        state.is_doubted = False
+        if self._doubted_polls >= DOUBTED_POLLS:
+            responding = [id for id, each in state.brokers.items() if each.responds]
+            later = [id for id in responding if id > self._informant]
+            self._informant, self._doubted_polls = [*later, *responding, self._informant][0], 0
         jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
         for part in self._parts:
-            for id in known.brokers if part.is_of_each_broker else [None]:
+            for id in state.brokers if part.is_of_each_broker else [None]:
                 jobs[part.name, id] = self._jobs.get((part.name, id)) or _Job(part, id)
         self._jobs = jobs
-        return known.every_ms
+        return state.every_ms

@@ -19,7 +19,7 @@ from kcluster.errors import (
     UsageError,
 )
 from kcluster.external.composing import compose
-from kcluster.external.known import Known
+from kcluster.external.known import ClusterState
 from kcluster.external.rounds import Rounds
 from kcluster.model import printable
 from kcluster.observe.snapshot import ClusterSnapshot, Key
@@ -42,7 +42,7 @@ class ExternalWatch:
         """`name` is what users call the cluster. Without `follows_groups`, there are no events
         about groups, and no requests for them.
 
-        Raises UsageError when no broker can be reached, accepts the user, or tells the metadata."""
+        Raises UsageError when no broker can be reached, accepts the user, or returns Metadata."""
         self.name = name
         self._transport = target.reach()
         self._bootstrap: str = getattr(self._transport, "bootstrap", name)
@@ -52,13 +52,13 @@ class ExternalWatch:
         )
         self._failure: UsageError | None = None
         """Why a broker and this client did not understand or accept each other."""
-        self._told = 0
-        """`Rounds.answers` at the last look or snapshot."""
+        self._reported = 0
+        """`Rounds.responses` at the last look or snapshot."""
         try:
-            self._run(lambda: rounds.known.cluster_id is not None or bool(rounds.outage))
-            # After a few more attempts, the transport can tell that TLS or a sign-in is missing.
+            self._run(lambda: rounds.state.cluster_id is not None or bool(rounds.outage))
+            # After a few more attempts, the transport knows if TLS or authentication is missing.
             self._run(lambda: not rounds.outage or self._failure is not None, LOOK_MS)
-            if rounds.outage or rounds.known.cluster_id is None:
+            if rounds.outage or rounds.state.cluster_id is None:
                 raise self._outage()
         except BaseException:
             self.close()
@@ -75,34 +75,34 @@ class ExternalWatch:
 
     def show(self, partitions: Collection[Key]) -> None:
         """Name the partitions that the user sees. Their offsets are asked for in each round."""
-        self._rounds.known.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
+        self._rounds.state.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
 
     def look(self) -> Update:
         """The newest state, and the events since the last call. It waits for at most a second.
 
-        Raises UsageError while no broker answers, and can be called again."""
+        Raises UsageError while no broker responds, and can be called again."""
         rounds = self._rounds
         self._run(lambda: False, SOON_MS)
         self._run(
-            lambda: rounds.answers != self._told and rounds.is_complete and not rounds.outage,
+            lambda: rounds.responses != self._reported and rounds.is_complete and not rounds.outage,
             LOOK_MS - SOON_MS,
         )
-        snapshot, events = self._compose(), list(rounds.known.events)
-        rounds.known.events.clear()
+        snapshot, events = self._compose(), list(rounds.state.events)
+        rounds.state.events.clear()
         return Update(snapshot, events)
 
     def snapshot(self) -> ClusterSnapshot:
-        """Ask for every part that was not refused, and wait for the answers or their timeouts.
+        """Ask for every part that was not refused, and wait for the responses or their timeouts.
 
-        Raises UsageError when no broker answers."""
-        if self._told:
+        Raises UsageError when no broker responds."""
+        if self._reported:
             self._rounds.want_all()
         self._run(lambda: self._rounds.is_complete)
         return self._compose()
 
     def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:
         """A complete snapshot, and then the newest one after each interval. While no broker
-        answers, these are unavailable, and have neither brokers nor partitions."""
+        responds, these are unavailable, and have neither brokers nor partitions."""
         yield self.snapshot()
         while True:
             self._run(lambda: False, max(interval_ms, SOON_MS))
@@ -110,7 +110,7 @@ class ExternalWatch:
             try:
                 yield self._compose()
             except UsageError as error:
-                nothing = compose(Known(), self.name, self._bootstrap, {}, _wall_ms())
+                nothing = compose(ClusterState(), self.name, self._bootstrap, {}, _wall_ms())
                 problem = printable(f"{error.what}: {error.why}")
                 yield msgspec.structs.replace(nothing, problems=[problem])
 
@@ -130,8 +130,8 @@ class ExternalWatch:
         rounds = self._rounds
         if rounds.outage:
             raise self._outage()
-        self._failure, self._told = None, rounds.answers
-        return compose(rounds.known, self.name, self._bootstrap, rounds.unknown(), _wall_ms())
+        self._failure, self._reported = None, rounds.responses
+        return compose(rounds.state, self.name, self._bootstrap, rounds.unknown(), _wall_ms())
 
     def _outage(self) -> UsageError:
         if self._failure is not None:

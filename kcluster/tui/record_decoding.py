@@ -1,4 +1,4 @@
-"""Adds the JSON of keys and values with a schema to the records that the screen has read."""
+"""Adds the JSON of keys and values with a schema to the records that the TUI has read."""
 
 from __future__ import annotations
 

@@ -58,45 +58,45 @@ class RecordMatches:
     def update(self, logs: Mapping[int, Extent]) -> None:
         """Take over the logs of a new snapshot. The search waits for those that are missing."""
         for index, log in logs.items():
-            each = self.partitions.setdefault(index, Searched(log, log.end, log.end, READ_ROWS))
+            scan = self.partitions.setdefault(index, Searched(log, log.end, log.end, READ_ROWS))
             # Records are read again when their transaction has ended, to learn how. An unclean
             # election may have removed the newest records.
             ended = [
                 row.offset
-                for row in (self.rows if log.stable > each.log.stable else ())
+                for row in (self.rows if log.stable > scan.log.stable else ())
                 if row.state == OPEN and row.partition == index and row.offset < log.stable
             ]
-            if (end := min([log.log_end, *ended])) < each.end and not self.passed:
+            if (end := min([log.log_end, *ended])) < scan.end and not self.passed:
                 self.rows = [row for row in self.rows if row.partition != index or row.offset < end]
-                each.first, each.end = min(each.first, end), end
+                scan.first, scan.end = min(scan.first, end), end
                 self._number += 1
-            each.log, each.end = log, max(each.end, log.start)
-            each.first = min(max(each.first, log.start), log.log_end)
-        for index, each in self.partitions.items():
-            each.is_waiting = index not in logs
+            scan.log, scan.end = log, max(scan.end, log.start)
+            scan.first = min(max(scan.first, log.start), log.log_end)
+        for index, scan in self.partitions.items():
+            scan.is_waiting = index not in logs
 
     def offsets(self) -> tuple[int, int]:
         """How many offsets were searched, and how many the logs have."""
-        found = self.partitions.values()
+        scans = self.partitions.values()
         return (
-            sum(each.end - each.first for each in found),
-            sum(max(each.end, each.log.end) - each.log.start for each in found),
+            sum(scan.end - scan.first for scan in scans),
+            sum(max(scan.end, scan.log.end) - scan.log.start for scan in scans),
         )
 
     def unfinished(self) -> dict[int, Searched]:
         """The partitions that may have further matches for the list, before their `first`."""
         last_ms = self.rows[-1].order_ms if len(self.rows) >= ROWS_MAX else None
         return {
-            index: each
-            for index, each in self.partitions.items()
-            if each.first > each.log.start and (last_ms is None or each.oldest_ms > last_ms)
+            index: scan
+            for index, scan in self.partitions.items()
+            if scan.first > scan.log.start and (last_ms is None or scan.oldest_ms > last_ms)
         }
 
     def back_to_ms(self) -> int | None:
         """The time back to which all partitions were searched. LATEST_MS while that is not known,
         and None when they were searched to their start."""
-        found = self.partitions.values()
-        return max((each.oldest_ms for each in found if each.first > each.log.start), default=None)
+        scans = self.partitions.values()
+        return max((scan.oldest_ms for scan in scans if scan.first > scan.log.start), default=None)
 
     def pass_over(self) -> None:
         """Drop the newest matches, if older ones need their room."""
@@ -106,26 +106,26 @@ class RecordMatches:
 
     def slow_down(self) -> None:
         """Begin anew with short ranges, because a read has taken too long."""
-        for each in self.partitions.values():
-            each.span = READ_ROWS
+        for scan in self.partitions.values():
+            scan.span = READ_ROWS
 
     def next_read(self, *, follows: bool) -> Read | None:
         """What to read now, if anything. With `follows`, new records take turns with old ones."""
-        older = [(index, each) for index, each in self.unfinished().items() if not each.is_waiting]
+        older = [(index, scan) for index, scan in self.unfinished().items() if not scan.is_waiting]
         newer = [
-            (index, each)
-            for index, each in self.partitions.items()
-            if follows and not self.passed and each.end < each.log.end and not each.is_waiting
+            (index, scan)
+            for index, scan in self.partitions.items()
+            if follows and not self.passed and scan.end < scan.log.end and not scan.is_waiting
         ]
         is_older = bool(older) and not (newer and self._was_older)
         older.sort(key=lambda pair: -pair[1].oldest_ms)
         newer.sort(key=lambda pair: pair[1].end - pair[1].log.end)
         ranges = []
-        for index, each in (older if is_older else newer)[:TOGETHER]:
-            log = each.log
-            offset, until = each.end, min(log.end, each.end + each.span)
+        for index, scan in (older if is_older else newer)[:TOGETHER]:
+            log = scan.log
+            offset, until = scan.end, min(log.end, scan.end + scan.span)
             if is_older:
-                offset, until = max(log.start, each.first - each.span), each.first
+                offset, until = max(log.start, scan.first - scan.span), scan.first
             ranges.append(
                 Range(index, log.leader, offset, until, log.stable, READ_ROWS, keeps_last=is_older)
             )
@@ -138,36 +138,36 @@ class RecordMatches:
         self._number += 1
         self._was_older = read.is_older
         for part in parts:
-            each, asked = self.partitions[part.range.partition], part.range
-            each.error = part.error
+            scan, asked = self.partitions[part.range.partition], part.range
+            scan.error = part.error
             # Without its end, a range of older records would leave a gap.
             if part.next < (asked.until if read.is_older else asked.offset + 1):
-                each.is_waiting = True
+                scan.is_waiting = True
                 continue
-            (_take_older if read.is_older else _take_newer)(each, part)
+            (_add_older if read.is_older else _add_newer)(scan, part)
             self.rows += part.rows
             if len(part.rows) >= asked.limit:
-                each.span = max(READ_ROWS, part.next - part.first)
-            elif asked.until - asked.offset >= each.span and part.size_bytes < RANGE_BYTES:
-                each.span *= 4 if part.size_bytes < RANGE_BYTES // 2 else 2
+                scan.span = max(READ_ROWS, part.next - part.first)
+            elif asked.until - asked.offset >= scan.span and part.size_bytes < RANGE_BYTES:
+                scan.span *= 4 if part.size_bytes < RANGE_BYTES // 2 else 2
         self.rows.sort(key=lambda row: (row.order_ms, row.partition, row.offset), reverse=True)
         for row in reversed(self.rows[ROWS_MAX:]):
-            each = self.partitions[row.partition]
-            each.first, each.oldest_ms = row.offset + 1, row.order_ms
+            scan = self.partitions[row.partition]
+            scan.first, scan.oldest_ms = row.offset + 1, row.order_ms
         del self.rows[ROWS_MAX:]
 
 
-def _take_older(each: Searched, part: Part) -> None:
+def _add_older(scan: Searched, part: Part) -> None:
     for row in reversed(part.rows):
-        row.order_ms = each.oldest_ms = min(each.oldest_ms, row.record.timestamp)
-        each.newest_ms = max(each.newest_ms, row.order_ms)
+        row.order_ms = scan.oldest_ms = min(scan.oldest_ms, row.record.timestamp)
+        scan.newest_ms = max(scan.newest_ms, row.order_ms)
     if part.first == part.range.offset and part.first_ms is not None:
-        each.oldest_ms = min(each.oldest_ms, part.first_ms)
-    each.first = max(part.first, each.log.start)
+        scan.oldest_ms = min(scan.oldest_ms, part.first_ms)
+    scan.first = max(part.first, scan.log.start)
 
 
-def _take_newer(each: Searched, part: Part) -> None:
+def _add_newer(scan: Searched, part: Part) -> None:
     for row in part.rows:
-        row.order_ms = each.newest_ms = max(each.newest_ms, row.record.timestamp)
-        each.oldest_ms = min(each.oldest_ms, row.order_ms)
-    each.end = part.next
+        row.order_ms = scan.newest_ms = max(scan.newest_ms, row.record.timestamp)
+        scan.oldest_ms = min(scan.oldest_ms, row.order_ms)
+    scan.end = part.next

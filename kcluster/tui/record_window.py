@@ -50,7 +50,7 @@ class Extent(NamedTuple):
 
 
 def extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, Extent]:
-    """By partition. Those whose leader is not known or does not answer are left out."""
+    """The extent of each partition whose leader is known and responds."""
     found = {}
     for each in snapshot.partitions:
         log = leader_of(each) if each.topic == topic and not each.is_offline else None
@@ -197,7 +197,8 @@ class RecordWindow:
         return bool(chunk)
 
     def _older(self, parts: Iterable[Part]) -> list[Seen]:
-        """Take the records from the time on that all of these partitions have."""
+        """Return the rows from the latest time at which one of these parts begins, and move
+        `_firsts` back to them. For earlier times, the rows of some partition are still missing."""
         timed = [(part, _times(part.rows)) for part in parts]
         since = max(
             (times[0] for part, times in timed if times and not part.range.is_oldest), default=-1

@@ -53,7 +53,7 @@ def test_the_error_code_of_a_response_is_at_the_expected_position() -> None:
     )
     frame = b"\0\0\0\0" + encode(answer, produce.VERSION)
     at = produce.error_position("a-topic")
-    assert len(frame) == produce.answer_size("a-topic")
+    assert len(frame) == produce.response_size("a-topic")
     assert int.from_bytes(frame[at : at + 2], "big") == 77
 
 

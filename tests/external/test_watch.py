@@ -177,7 +177,7 @@ def test_differences_between_looks_are_events() -> None:
 
 
 def test_one_look_tells_a_bounded_number_of_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(layout, "CHANGES_TOLD_MAX", 2)
+    monkeypatch.setattr(layout, "CHANGES_MAX", 2)
     kafka = MadeUpKafka(partitions=5)
     watch = kafka.watch()
     for number in range(5):
