@@ -1,6 +1,6 @@
 """Writes and reads records while faults happen, then checks every replica for lost records.
 
-    Load(plan, reach)
+    Load(plan, cluster)
       .prepare()      creates the topic, and notes the current end of each partition
       .start()        starts the writer and reader threads
       .tick()         returns the current figures
@@ -30,7 +30,6 @@ from kcluster.chaos.judge import Judge, Replica
 from kcluster.chaos.ledger import Meter, Stream
 from kcluster.chaos.marks import marks_of
 from kcluster.chaos.published import Publication
-from kcluster.chaos.reach import AGAIN_S, Asker, Reach
 from kcluster.chaos.reader import Reader
 from kcluster.chaos.replicas import BEHIND_S, Batch, Unreadable, from_broker, from_files
 from kcluster.chaos.report import (
@@ -44,13 +43,15 @@ from kcluster.chaos.report import (
     with_faults,
 )
 from kcluster.chaos.seen import Seen
-from kcluster.chaos.topic import Topic
+from kcluster.chaos.topic import AGAIN_S, Topic
 from kcluster.chaos.transaction_judge import History, Reading
 from kcluster.chaos.transaction_writer import TransactionWriter
 from kcluster.chaos.workload import Workload
 from kcluster.chaos.writer import Writer
 from kcluster.check import groups
 from kcluster.check.groups import GroupHistory
+from kcluster.client.admin import Admin, admin_for
+from kcluster.client.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError, UsageError
@@ -63,7 +64,6 @@ from kcluster.wire.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.chaos.share_group import ShareGroup
-    from kcluster.chaos.share_reader import ShareReader
 
 SENDS_MAX: Final = 5_000_000
 """Maximum number of records of one load. Their outcomes take less than 100 MB of memory."""
@@ -112,17 +112,30 @@ class _End:
 
 
 class Load:
-    def __init__(self, plan: LoadPlan, reach: Reach, command: str = "") -> None:
-        """`command` is the command line that has started the load. Screens show it."""
+    def __init__(
+        self,
+        plan: LoadPlan,
+        cluster: str,
+        command: str = "",
+        *,
+        bootstrap: str | None = None,
+        target: Target | None = None,
+    ) -> None:
+        """The load runs on the local cluster `cluster`, or on any Kafka cluster at `bootstrap`.
+        `target` says how to connect, if a client needs more than that name or address. `command`
+        is the command line that has started the load. The TUI shows it."""
         self.plan = plan
         self.notes: list[str] = []
-        self._reach = reach
+        self._cluster, self._bootstrap = cluster, bootstrap
+        self._is_local = bootstrap is None
+        """Whether the files of the brokers can be read."""
+        self._target = target or Target(bootstrap, cluster if self._is_local else None)
         self._run = os.urandom(4).hex()
         self._topic = Topic(plan.topic)
         self._stops_writing = threading.Event()
         self._stops_reading = threading.Event()
         self._writers: list[Writer | TransactionWriter] = []
-        self._readers: list[Reader | ShareReader] = []
+        self._readers: list[Reader] = []
         self._share: ShareGroup | None = None
         self._groups = GroupHistory()
         self._started = 0.0
@@ -142,9 +155,9 @@ class Load:
     def prepare(self) -> None:
         """Create the topic if it does not exist. UsageError if that fails."""
         plan = self.plan
-        with Asker(self._reach) as asker:
-            partitions = self._topic.ensure(asker, plan.partitions, plan.replication_factor)
-            begins = self._topic.await_ends(asker, partitions)
+        with admin_for(self._target) as admin:
+            partitions = self._topic.ensure(admin, plan.partitions, plan.replication_factor)
+            begins = self._topic.await_ends(admin, partitions)
         self.workload = Workload(self._run, plan.topic, partitions, plan.producers, plan.size)
         self.streams = [Stream() for _ in range(self.workload.streams)]
         self.meter = Meter(partitions)
@@ -158,11 +171,11 @@ class Load:
             from kcluster.chaos.share_group import ShareGroup  # noqa: PLC0415 - only for --share
 
             name = f"load-{self._run}"
-            self._share = ShareGroup(name, self._reach, plan.topic, begins, offsets_max)
+            self._share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
             self._share.prepare(self._isolation_level)
 
-    def _reader(self, number: int) -> Reader | ShareReader:
-        common = number, self._reach, self.workload, self._seen, self.meter, self._stops_reading
+    def _reader(self, number: int) -> Reader:
+        common = number, self._target, self.workload, self._seen, self.meter, self._stops_reading
         if self._share is None:
             return Reader(*common, self.plan.group, self._groups, self._isolation_level)
         from kcluster.chaos.share_reader import ShareReader  # noqa: PLC0415 - only for --share
@@ -181,7 +194,7 @@ class Load:
         self._writers = [
             make(
                 number,
-                self._reach,
+                self._target,
                 self.workload,
                 self.streams,
                 self.meter,
@@ -197,9 +210,9 @@ class Load:
         self._started = time.monotonic()
         for writer in self._writers:
             writer.start()
-        if self._reach.is_local:
+        if self._is_local:
             self._publication = Publication(
-                self._reach.cluster, self._run, self._command, plan.topic, self._look
+                self._cluster, self._run, self._command, plan.topic, self._look
             )
             self._publication.start()
 
@@ -268,17 +281,17 @@ class Load:
             if writer.is_full:
                 self.notes.append(f"{writer.name} stopped after its maximum number of records")
         self._ends = [_End() for _ in range(self.workload.partitions)]
-        with self._asker(settle_s) as asker:
-            if asker is None:
+        with self._admin(settle_s) as admin:
+            if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
             else:
-                self._await_in_sync(asker, settle_s)
-                self._update_ends(asker)
+                self._await_in_sync(admin, settle_s)
+                self._update_ends(admin)
         self._finish_reading(settle_s)
-        with self._asker(0) as asker:
-            if asker is not None:
+        with self._admin(0) as admin:
+            if admin is not None:
                 # Records in flight may have been appended since, and readers may have read them.
-                self._update_ends(asker)
+                self._update_ends(admin)
         if self.plan.has_transactions:
             self._read_again(settle_s)
         self.notes += [
@@ -296,15 +309,15 @@ class Load:
             self._has_crashed = True
             self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
 
-    def _await_in_sync(self, asker: Asker, settle_s: float) -> None:
+    def _await_in_sync(self, admin: Admin, settle_s: float) -> None:
         deadline = time.monotonic() + settle_s
         while True:
-            states = self._topic.states(asker)
+            states = self._topic.states(admin)
             behind = [
-                f"{self.plan.topic}-{state.partition_index} has leader {state.leader_id} and ISR"
-                f" {sorted(state.isr_nodes)} of {sorted(state.replica_nodes)}"
+                f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
+                f" {sorted(state.isr)} of {sorted(state.replicas)}"
                 for state in states
-                if state.leader_id < 0 or set(state.isr_nodes) != set(state.replica_nodes)
+                if state.leader < 0 or set(state.isr) != set(state.replicas)
             ]
             if states and not behind:
                 return
@@ -313,39 +326,39 @@ class Load:
                 return
             time.sleep(AGAIN_S)
 
-    def _update_ends(self, asker: Asker) -> None:
+    def _update_ends(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers answer."""
-        states = self._topic.states(asker)[: len(self._ends)]
-        found = self._topic.offsets(asker, states)
+        states = self._topic.states(admin)[: len(self._ends)]
+        found = self._topic.offsets(admin, states)
         for state in states:
-            end = self._ends[state.partition_index]
-            end.leader = state.leader_id
-            end.replicas = sorted(state.replica_nodes)
-            end.isr = sorted(state.isr_nodes)
-            if state.partition_index in found:
-                end.log_start_offset, end.high_watermark = found[state.partition_index]
+            end = self._ends[state.index]
+            end.leader = state.leader
+            end.replicas = sorted(state.replicas)
+            end.isr = sorted(state.isr)
+            if state.index in found:
+                end.log_start_offset, end.high_watermark = found[state.index]
 
     @contextlib.contextmanager
-    def _asker(self, timeout_s: float) -> Iterator[Asker | None]:
+    def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
         """An open connection to the cluster; None if no broker runs within the time limit."""
         deadline = time.monotonic() + timeout_s
         while True:
             try:
-                asker = Asker(self._reach)
+                admin = admin_for(self._target)
                 break
             except UsageError:
                 if time.monotonic() > deadline:
                     yield None
                     return
                 time.sleep(AGAIN_S)
-        with asker:
-            yield asker
+        with admin:
+            yield admin
 
     def _read_again(self, settle_s: float) -> None:
         """Read the topic with a new consumer, which must receive what the others did."""
         stops = threading.Event()
         reader = Reader(
-            self.plan.readers, self._reach, self.workload, self._seen_again, self.meter, stops,
+            self.plan.readers, self._target, self.workload, self._seen_again, self.meter, stops,
             isolation_level=self._isolation_level,
         )  # fmt: skip
         reader.start()
@@ -399,13 +412,13 @@ class Load:
         logs: list[Sequence[int]] = []
         directories = self._directories()
         with contextlib.ExitStack() as stack:
-            asker = None
-            if not self._reach.is_local:
-                asker = stack.enter_context(self._asker(0))
+            admin = None
+            if not self._is_local:
+                admin = stack.enter_context(self._admin(0))
             for partition, end in enumerate(self._ends):
                 tp = TopicPartition(plan.topic, partition)
-                if asker is not None:
-                    self._follow_leader(asker, partition)
+                if admin is not None:
+                    self._follow_leader(admin, partition)
                 brokers = end.replicas or [
                     broker for broker, path in directories.items() if (path / str(tp)).is_dir()
                 ]
@@ -414,7 +427,7 @@ class Load:
                     for broker in brokers
                 ]
                 for replica in replicas:
-                    replica.batches = self._batches(asker, directories, tp, end, replica)
+                    replica.batches = self._batches(admin, directories, tp, end, replica)
                 tokens = judge.partition(
                     tp,
                     self._begins[partition],
@@ -493,7 +506,7 @@ class Load:
                 findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)
             ),
         )
-        if self._reach.is_local:
+        if self._is_local:
             last_ms = self._stopped_ms if over_ms is None else over_ms
             struck = count_struck(events, begun_ms, last_ms)
             report = with_faults(report, struck, plan.min_faults, has_program=has_program)
@@ -503,8 +516,8 @@ class Load:
 
     def _events(self) -> Iterator[ClusterEvent]:
         """The journal of the cluster; empty if that is on another machine."""
-        if self._reach.is_local:
-            yield from read_events(locate(self._reach.cluster) / "logs")
+        if self._is_local:
+            yield from read_events(locate(self._cluster) / "logs")
 
     def _judge_transactions(self, judge: Judge) -> None:
         transaction_judge.check(
@@ -540,18 +553,18 @@ class Load:
     def _isolation_level(self) -> str:
         return "read_committed" if self.plan.has_transactions else "read_uncommitted"
 
-    def _follow_leader(self, asker: Asker, partition: int) -> None:
+    def _follow_leader(self, admin: Admin, partition: int) -> None:
         """Update the leader of a partition, which may have changed since all replicas were in sync.
         A broker may refuse to serve consumers from a follower, so the report has to know which
         replica leads."""
-        for state in self._topic.states(asker):
-            if state.partition_index == partition and state.leader_id >= 0:
-                self._ends[partition].leader = state.leader_id
+        for state in self._topic.states(admin):
+            if state.index == partition and state.leader >= 0:
+                self._ends[partition].leader = state.leader
 
     def _settings(self) -> LoadSettings:
         plan = self.plan
         return LoadSettings(
-            self._reach.bootstrap or self._reach.cluster,
+            self._bootstrap or self._cluster,
             plan.topic,
             self._run,
             plan.acks,
@@ -568,18 +581,18 @@ class Load:
 
     def _batches(
         self,
-        asker: Asker | None,
+        admin: Admin | None,
         directories: dict[int, Path],
         tp: TopicPartition,
         end: _End,
         replica: Replica,
     ) -> Iterator[Batch]:
-        if not self._reach.is_local:
-            if asker is None or end.high_watermark < 0:
+        if not self._is_local:
+            if admin is None or end.high_watermark < 0:
                 raise Unreadable(f"the high watermark of {tp} is not known")
             begin = max(end.log_start_offset, 0)
             behind_s = BEHIND_S if replica.is_in_sync else 0.0
-            yield from from_broker(asker, replica.broker, tp, begin, end.high_watermark, behind_s)
+            yield from from_broker(admin, replica.broker, tp, begin, end.high_watermark, behind_s)
             return
         if replica.broker not in directories:
             raise Unreadable(f"broker {replica.broker} has no directory on this machine")
@@ -593,10 +606,10 @@ class Load:
 
     def _directories(self) -> dict[int, Path]:
         """Log directories by broker id, if the cluster is on this machine. It need not run."""
-        if not self._reach.is_local:
+        if not self._is_local:
             return {}
         found = {}
-        for path in locate(self._reach.cluster).glob("broker-*"):
+        for path in locate(self._cluster).glob("broker-*"):
             number = path.name.removeprefix("broker-")
             if number.isdecimal() and path.is_dir():
                 found[int(number)] = path

@@ -20,8 +20,8 @@ import zmq
 
 from kcluster.chaos.client_thread import ClientThread
 from kcluster.chaos.ledger import FAIL, OK, UNKNOWN, Meter, Stream
-from kcluster.chaos.reach import Reach
 from kcluster.chaos.workload import Workload
+from kcluster.client.connect import Target
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode, KclusterError
@@ -68,7 +68,7 @@ class WriterThread(ClientThread):
     def __init__(
         self,
         number: int,
-        reach: Reach,
+        target: Target,
         workload: Workload,
         streams: list[Stream],
         meter: Meter,
@@ -84,7 +84,7 @@ class WriterThread(ClientThread):
         super().__init__(f"writer-{number}")
         self.is_full = False
         """Whether it ended because of `sends_max`."""
-        self._reach = reach
+        self._target = target
         self._workload = workload
         self._meter = meter
         self._settings = settings
@@ -107,7 +107,7 @@ class WriterThread(ClientThread):
         return self._stops.is_set() or self.is_full
 
     def _client(self) -> Producer:
-        return Producer(self._reach.open(), self._settings, creates_topics=False)
+        return Producer(self._target.reach(), self._settings, creates_topics=False)
 
     def _broke(self, problem: Exception) -> None:
         self.breaks += 1

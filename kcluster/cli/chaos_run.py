@@ -86,7 +86,6 @@ def run(
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
     from kcluster.chaos.load import Load
-    from kcluster.chaos.reach import Reach
     from kcluster.cli.scenario import find
     from kcluster.cli.scenario_steps import Steps
     from kcluster.cluster import Cluster
@@ -111,7 +110,7 @@ def run(
             directory, _ = recorded_cluster(cluster)
             used = ClusterOfRun(Run(str(directory), []))
         command = command_of(context, seed=seed)
-        load = Load(_plan(chosen, acks, min_faults), Reach(used.name), command)
+        load = Load(_plan(chosen, acks, min_faults), used.name, command)
         load.prepare()
         end = End()
         note = functools.partial(_note, load, end)

@@ -358,9 +358,8 @@ def _until_interrupted(has_report: bool) -> Iterator[Callable[[], bool]]:
 
 def _begin_load(cluster: str, failover: Any, is_over: Callable[[], bool], command: str) -> Load:
     from kcluster.chaos.load import Load, LoadPlan
-    from kcluster.chaos.reach import Reach
 
-    load = Load(LoadPlan(duration_s=None), Reach(cluster, None), command)
+    load = Load(LoadPlan(duration_s=None), cluster, command)
     load.prepare()
     load.start()
     deadline = time.monotonic() + LOADED_S

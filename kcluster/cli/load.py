@@ -101,7 +101,6 @@ def load(
     kcluster load --share --readers 4 --partitions 2
     """
     from kcluster.chaos.load import Load, LoadPlan
-    from kcluster.chaos.reach import Reach
     from kcluster.cli import waiting
 
     if output_format is VerdictFormat.JSON:
@@ -138,8 +137,8 @@ def load(
     if (share or group is not None) and not plan.readers:
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
-    reach = Reach(cluster, bootstrap, login.target(cluster, bootstrap))
-    made = Load(plan, reach, command_of(context))
+    target = login.target(cluster, bootstrap)
+    made = Load(plan, cluster, command_of(context), bootstrap=bootstrap, target=target)
     with waiting.shown():
         made.prepare()
     with waiting.shown(), interrupts() as interrupted:

@@ -11,10 +11,10 @@ import pytest
 
 from kcluster.chaos import transaction_writer
 from kcluster.chaos.ledger import OK, UNKNOWN, Meter, Stream
-from kcluster.chaos.reach import Reach
 from kcluster.chaos.transaction_judge import ABORTED
 from kcluster.chaos.transaction_writer import TransactionWriter
 from kcluster.chaos.workload import Workload
+from kcluster.client.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
 
@@ -52,8 +52,8 @@ def writer(monkeypatch: pytest.MonkeyPatch, **shares: float) -> TransactionWrite
     monkeypatch.setattr(transaction_writer, "AGAIN_S", 0)
     workload = Workload("c0ffee00", "load", 3, 1, 60)
     made = TransactionWriter(
-        0, Reach("nowhere"), workload, [Stream() for _ in range(3)], Meter(3), ProducerSettings(),
-        rate=None, sends_max=100, stops=threading.Event(), drain_s=1,
+        0, Target(cluster="nowhere"), workload, [Stream() for _ in range(3)], Meter(3),
+        ProducerSettings(), rate=None, sends_max=100, stops=threading.Event(), drain_s=1,
     )  # fmt: skip
     made._chance = random.Random(1)
     monkeypatch.setattr(made, "_client", Client)

@@ -3,9 +3,9 @@ from __future__ import annotations
 import threading
 
 from kcluster.chaos.ledger import FAIL, OK, UNKNOWN, Meter, Stream
-from kcluster.chaos.reach import Reach
 from kcluster.chaos.workload import Workload
 from kcluster.chaos.writer import Writer
+from kcluster.client.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode
 from kcluster.model import TopicPartition
@@ -29,7 +29,7 @@ class Case:
         self.client = Sends()
         self.writer = Writer(
             number,
-            Reach("nowhere"),
+            Target(cluster="nowhere"),
             self.workload,
             self.streams,
             self.meter,

@@ -12,7 +12,6 @@ import pytest
 from kcluster.chaos.ledger import OK
 from kcluster.chaos.load import Load, LoadPlan
 from kcluster.chaos.published import loads_of
-from kcluster.chaos.reach import Reach
 from kcluster.chaos.report import Report
 from kcluster.chaos.transaction_judge import ABORTED
 from kcluster.errors import UsageError
@@ -32,7 +31,7 @@ Change = Callable[[list[Record]], list[Record]]
 def load(cluster: LiveCluster, topic: str, **plan: object) -> Load:
     """One that writes until it is told to stop, and has written something."""
     wanted = {"partitions": 2, "rate": 2000.0, "duration_s": None, "settle_s": 60.0, **plan}
-    made = Load(LoadPlan(topic=topic, **wanted), Reach(cluster.name))  # type: ignore[arg-type]
+    made = Load(LoadPlan(topic=topic, **wanted), cluster.name)  # type: ignore[arg-type]
     made.prepare()
     made.start()
     await_acknowledgements(made, 500)

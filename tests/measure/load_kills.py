@@ -28,7 +28,6 @@ from collections.abc import Iterator
 import msgspec
 
 from kcluster.chaos.load import Load, LoadPlan
-from kcluster.chaos.reach import Reach
 from kcluster.errors import UsageError
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient
@@ -123,7 +122,7 @@ def main() -> None:
         settle_s=120,
     )
     with _reach(options.cluster) as (control, bootstrap):
-        load = Load(plan, Reach(control.name, bootstrap if options.tcp else None))
+        load = Load(plan, control.name, bootstrap=bootstrap if options.tcp else None)
         load.prepare()
         load.start()
         try:

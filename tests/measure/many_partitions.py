@@ -25,7 +25,6 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from kcluster.chaos.load import Load, LoadPlan
-from kcluster.chaos.reach import Reach
 from kcluster.client.connect import parse_bootstrap
 from kcluster.model import COORDINATOR
 from kcluster.supervisor_client.control import ControlClient
@@ -233,7 +232,7 @@ def main() -> None:
     figures = {}
     with own_cluster(3, []) as brokers:
         control: ControlClient = brokers.control  # type: ignore[attr-defined]
-        load = Load(plan, Reach(control.name))
+        load = Load(plan, control.name)
         load.prepare()
         with busy_cores(2 if options.busy else 0):
             load.start()

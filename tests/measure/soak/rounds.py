@@ -12,7 +12,6 @@ import confluent_kafka
 import psutil
 
 from kcluster.chaos.load import Load, LoadPlan
-from kcluster.chaos.reach import Reach
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.wire import control as c
 from tests.live.conftest import LiveCluster
@@ -129,7 +128,7 @@ class Rounds:
     def writing(self, topic: str, **plan: object) -> Iterator[Load]:
         """A load whose records are all judged at the end. Raises Broken."""
         name = self._cluster.name
-        load = Load(LoadPlan(topic, PARTITIONS, duration_s=None, **plan), Reach(name))  # type: ignore[arg-type]
+        load = Load(LoadPlan(topic, PARTITIONS, duration_s=None, **plan), name)  # type: ignore[arg-type]
         load.prepare()
         load.start()
         try:
