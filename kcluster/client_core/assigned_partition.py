@@ -14,12 +14,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.client_core.fetched_batch import FetchedBatch
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.places import From, Place
 from kcluster.model import TopicPartition
-
-LATEST: Final = -1
-EARLIEST: Final = -2
-"""The timestamps with which ListOffsets asks for the end and the start of a log."""
 
 EPOCHS_MAX: Final = 100
 """How many changes of the leader epoch are remembered for a partition."""

@@ -48,15 +48,7 @@ from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
 from kcluster.wire.records import Record
 
-__all__ = [
-    "FETCH_VERSION",
-    "LIST_OFFSETS_VERSION",
-    "Consumed",
-    "ConsumerCore",
-    "ConsumerSettings",
-    "From",
-    "Place",
-]
+__all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
 
 REST_MS: Final = 100
 """The longest pause between Fetch requests that do not wait at the broker and find no records."""

@@ -8,15 +8,17 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from kcluster.client_core.aborted_batches import AbortedBatches
-from kcluster.client_core.fetched_batch import readable_batches
-from kcluster.errors import ErrorCode
+from kcluster.client_core.fetched_batch import OLD_FORMAT
+from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
-from kcluster.wire.records import BatchHeader, check_crc
+from kcluster.wire.records import MAGIC, BatchHeader, batches, check_crc
 
 FETCH_VERSION: Final = 12
 """The last version that names topics. Later ones have topic ids in their place (KIP-516)."""
+
+MAGIC_AT: Final = 16
+"""Where the magic byte is, in a record batch and in a message of the older formats (KIP-98)."""
 
 PARTITION_BYTES: Final = 1 << 20
 RESPONSE_BYTES: Final = 4 << 20
@@ -96,11 +98,27 @@ def fetch_request(
 
 def batches_in(data: PartitionData) -> tuple[list[Batch], ErrorCode]:
     """Return the complete batches in one partition of a response, and why the bytes after them
-    cannot be read: OLD_FORMAT, CORRUPT_MESSAGE, or NONE if they are only cut short."""
+    cannot be read: OLD_FORMAT, CORRUPT_MESSAGE, or NONE if they are only cut short.
+
+    The response lists aborted transactions by producer id and first offset. The batches of that
+    producer are aborted from there up to its next marker (Kafka's CompletedFetch.java)."""
     records = memoryview(data.records or b"")
-    headers, code = readable_batches(records)
-    aborted = AbortedBatches(data.aborted_transactions) if data.aborted_transactions else None
-    return [
-        Batch(header, records[at : at + header.size], aborted is not None and aborted.has(header))
-        for at, header in headers
-    ], code
+    listed = data.aborted_transactions or ()
+    later = sorted(((each.first_offset, each.producer_id) for each in listed), reverse=True)
+    aborting: set[int] = set()
+    complete, code, end = [], ErrorCode.NONE, 0
+    try:
+        for start, header in batches(records):
+            while later and later[-1][0] <= header.last_offset:
+                aborting.add(later.pop()[1])
+            if aborting and header.is_control:
+                aborting.discard(header.producer_id)
+            is_aborted = header.producer_id in aborting and header.is_transactional
+            end = start + header.size
+            complete.append(Batch(header, records[start:end], is_aborted))
+    except RemoteProtocolError:
+        code = ErrorCode.CORRUPT_MESSAGE
+    # A broker returns messages of magic 0 and 1 as they are stored. One of those can be shorter
+    # than the header of a batch, so it looks like a batch that another Fetch would complete.
+    is_old = end + MAGIC_AT < len(records) and records[end + MAGIC_AT] < MAGIC
+    return complete, OLD_FORMAT if is_old else code

@@ -10,33 +10,14 @@ from typing import Final
 
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.record_search import Search
-from kcluster.wire.records import MAGIC, BatchHeader, Buffer, Record, batches, read_sized_parts
+from kcluster.wire.records import BatchHeader, Record, read_sized_parts
 
 BATCH_OVERHEAD_BYTES: Final = 500
 RECORD_OVERHEAD_BYTES: Final = 200
 """Estimates of the memory that Python needs for the objects of a batch and of a decoded record."""
 
-MAGIC_AT: Final = 16
-"""Where the magic byte is, in a record batch and in a message of the older formats (KIP-98)."""
-
 OLD_FORMAT: Final = ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT
 OLD_FORMAT_TEXT: Final = "an old message format; kcluster needs that of Kafka 0.11 or later"
-
-
-def readable_batches(buffer: Buffer) -> tuple[list[tuple[int, BatchHeader]], ErrorCode]:
-    """(position, header) of the complete batches in fetched records, and why what follows them
-    cannot be read: OLD_FORMAT, CORRUPT_MESSAGE, or NONE if it is only cut short.
-
-    A broker returns messages of magic 0 and 1 as they are stored. One of those can be shorter than
-    the header of a batch, so it looks like a batch that another Fetch would complete."""
-    found, code = [], ErrorCode.NONE
-    try:
-        for each in batches(buffer):
-            found.append(each)
-    except RemoteProtocolError:
-        code = ErrorCode.CORRUPT_MESSAGE
-    magic_at = MAGIC_AT + (found[-1][0] + found[-1][1].size if found else 0)
-    return found, OLD_FORMAT if magic_at < len(buffer) and buffer[magic_at] < MAGIC else code
 
 
 class FetchedBatch:
