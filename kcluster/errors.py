@@ -45,6 +45,11 @@ class KclusterError(Exception):
     """The base class of all exceptions that kcluster defines."""
 
 
+class ConnectionOptions(str):
+    """A hint that names options for TLS or authentication, such as `--ca FILE`. A command that has
+    other options for these, as `copy` has, replaces the hint."""
+
+
 class UsageError(KclusterError):
     """The user asked for something that is not possible.
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,6 +19,7 @@ from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
     EXIT_INTERRUPTED,
+    ConnectionOptions,
     InvalidInput,
     UsageError,
 )
@@ -141,7 +141,7 @@ def _with_our_options() -> Iterator[None]:
     try:
         yield
     except UsageError as error:
-        if re.match("--(tls|ca|user|password-file|client-config|registry-)", error.hint):
+        if isinstance(error.hint, ConnectionOptions):
             error.hint = "the settings of TLS and the sign-in in --from-config or --to-config FILE"
         raise
 

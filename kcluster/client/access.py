@@ -21,7 +21,13 @@ from kcluster.client.security import PEM, ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
 from kcluster.client_core.sign_in import OtherMechanism, SignIn, choose
-from kcluster.errors import AuthenticationFailed, InvalidInput, RemoteProtocolError, UsageError
+from kcluster.errors import (
+    AuthenticationFailed,
+    ConnectionOptions,
+    InvalidInput,
+    RemoteProtocolError,
+    UsageError,
+)
 from kcluster.model import address_text
 
 FRAME_BYTES_MAX: Final = 1 << 20
@@ -166,7 +172,7 @@ def not_accepted(address: tuple[str, int], error: Exception, user: str) -> Authe
         return AuthenticationFailed(error.what, error.why, error.hint)
     why, hint = tls_problem(error), ""
     if why == UNKNOWN_CA:
-        hint = "--ca FILE, or ssl.truststore.location in a properties file"
+        hint = ConnectionOptions("--ca FILE, or ssl.truststore.location in a properties file")
     elif isinstance(error, ssl.SSLCertVerificationError):
         hint = f"openssl s_client -showcerts -connect {at}"
     return AuthenticationFailed(f"{at} cannot be used with TLS", why, hint)

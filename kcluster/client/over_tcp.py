@@ -28,7 +28,7 @@ from kcluster.client.lookup import Lookups, SocketAddress
 from kcluster.client.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.client_core.negotiation import CORRELATION
-from kcluster.errors import AuthenticationFailed
+from kcluster.errors import AuthenticationFailed, ConnectionOptions
 from kcluster.model import address_text
 
 CONNECT_S = 2.0
@@ -369,8 +369,10 @@ class TcpTransport:
             self.failure = AuthenticationFailed(
                 f"{address_text(*address)} serves only clients that sign in",
                 "it closes the connection after ApiVersions",
-                "--user NAME --password-file FILE; a properties file needs"
-                " security.protocol=SASL_SSL or SASL_PLAINTEXT",
+                ConnectionOptions(
+                    "--user NAME --password-file FILE; a properties file needs"
+                    " security.protocol=SASL_SSL or SASL_PLAINTEXT"
+                ),
             )
 
     def _speaks_tls(self, address: Address) -> None:
@@ -378,7 +380,9 @@ class TcpTransport:
         self.failure = AuthenticationFailed(
             f"{address_text(*address)} speaks TLS",
             "this client does not",
-            "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL",
+            ConnectionOptions(
+                "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL"
+            ),
         )
         self._wakeup.wake()
 

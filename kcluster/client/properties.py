@@ -26,7 +26,7 @@ from kcluster.client.driver import LOGGER
 from kcluster.client.security import PEM, TLS_VERSIONS, ClientSecurity
 from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
 from kcluster.config.values import BLANKS
-from kcluster.errors import InvalidInput, UsageError
+from kcluster.errors import ConnectionOptions, InvalidInput, UsageError
 
 FILE_BYTES_MAX: Final = 1 << 20
 
@@ -221,7 +221,11 @@ def _check(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
                 refuse(name, "this client does not have what it asks for")
         elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in given:
             why = f"librdkafka has it; this file is read as one for Java, with {LIBRDKAFKA[name]}"
-            refuse(name, why, "--ca, --user and --password-file, without --client-config")
+            refuse(
+                name,
+                why,
+                ConnectionOptions("--ca, --user and --password-file, without --client-config"),
+            )
         elif name.lower() in FOLLOWED:
             refuse(name, "Kafka writes the names of settings in small letters", name.lower())
         else:

@@ -29,7 +29,13 @@ from kcluster import clock
 from kcluster.client import access
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
-from kcluster.errors import EXIT_NOT_RUNNING, EXIT_UNKNOWN, InvalidInput, UsageError
+from kcluster.errors import (
+    EXIT_NOT_RUNNING,
+    EXIT_UNKNOWN,
+    ConnectionOptions,
+    InvalidInput,
+    UsageError,
+)
 from kcluster.model import printable
 from kcluster.registry import retries
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
@@ -404,7 +410,7 @@ class RegistryClient:
             why = f"it has not answered in {self.timeout_s:g} s"
         elif isinstance(error, ssl.SSLError):
             why = access.tls_problem(error)
-            hint = "--registry-ca FILE" if why == access.UNKNOWN_CA else ""
+            hint = ConnectionOptions("--registry-ca FILE") if why == access.UNKNOWN_CA else ""
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
             why = "it has not answered in HTTP" + "; it may need https://" * is_plain
@@ -425,7 +431,7 @@ class RegistryClient:
         if 300 <= status < 400:
             why = f"it redirects to {response.getheader('Location')}, and no redirect is followed"
         elif status == 401:
-            hint = "--registry-user NAME --registry-password-file FILE"
+            hint = ConnectionOptions("--registry-user NAME --registry-password-file FILE")
         elif wait_s:
             why += f"; it asks for a pause of {wait_s:,.0f} s"
         what = f"the schema registry at {self.url} refuses the request"
