@@ -10,6 +10,7 @@ import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
+from kcluster.client_core import list_offsets
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.consumer_settings import isolation_number
@@ -25,17 +26,16 @@ from kcluster.wire.messages import delete_topics as dt
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import elect_leaders as el
 from kcluster.wire.messages import incremental_alter_configs as ac
-from kcluster.wire.messages import list_offsets as lo
 from kcluster.wire.messages import metadata as m
 
 ORDER_MS: Final = 25_000
 """Timeout that is sent with requests for the controller."""
 
-CONSUMER: Final = -1
+CONSUMER: Final = list_offsets.CONSUMER
 """The replica id in requests of clients."""
 
-LATEST: Final = -1
-EARLIEST: Final = -2
+LATEST: Final = list_offsets.LATEST
+EARLIEST: Final = list_offsets.EARLIEST
 MAX_TIMESTAMP: Final = -3
 """What ListOffsets takes in place of a timestamp: the end of the log, its start, and the record
 with the largest timestamp."""
@@ -403,12 +403,8 @@ def offsets(
     Raises ApiError when a partition does not exist or has no leader."""
     isolation = isolation_number(isolation_level)
 
-    def part(tp: TopicPartition) -> lo.ListOffsetsPartition:
-        return lo.ListOffsetsPartition(partition_index=tp.partition, timestamp=at)
-
     def request(some: list[TopicPartition]) -> Message:
-        topics = per_topic(some, lo.ListOffsetsTopic, part)
-        return lo.ListOffsetsRequest(replica_id=CONSUMER, isolation_level=isolation, topics=topics)
+        return list_offsets.list_offsets_request(dict.fromkeys(some, at), isolation)
 
     found = yield from at_leaders(partitions, request)
     return {

@@ -12,9 +12,11 @@ from typing import Any, Final
 from kcluster.client_core import fetch_requests as fr
 from kcluster.client_core import offsets
 from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
-from kcluster.model import READ_COMMITTED, TopicId, TopicPartition, by_topic
+from kcluster.client_core.operations import per_topic
+from kcluster.model import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.wire.message import Message
-from kcluster.wire.messages import fetch, offset_commit, produce
+from kcluster.wire.messages import fetch, produce
+from kcluster.wire.messages import offset_commit as oc
 
 FETCH_WAIT_MS: Final = 500
 PRODUCE_MS: Final = 20_000
@@ -60,19 +62,11 @@ def _fetched(response: fetch.FetchResponse) -> Parts:
 
 
 def _produce(batches: Arguments, ids: TopicIds) -> Message:
-    topics = [
-        produce.TopicProduceData(
-            name=topic,
-            topic_id=ids[topic],
-            partition_data=[
-                produce.PartitionProduceData(
-                    index=index, records=batches[TopicPartition(topic, index)]
-                )
-                for index in indexes
-            ],
-        )
-        for topic, indexes in by_topic(batches).items()
-    ]
+    topics = per_topic(
+        batches,
+        lambda name, parts: produce.TopicProduceData(name, ids[name], parts),
+        lambda tp: produce.PartitionProduceData(tp.partition, batches[tp]),
+    )
     return produce.ProduceRequest(acks=-1, timeout_ms=PRODUCE_MS, topic_data=topics)
 
 
@@ -90,20 +84,14 @@ def _list_offsets_api(isolation_level: int) -> PartitionApi:
 
 
 def _commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
-    topics: dict[str, list[offset_commit.OffsetCommitRequestPartition]] = {}
-    for tp, (offset, metadata) in commits.items():
-        topics.setdefault(tp.topic, []).append(
-            offset_commit.OffsetCommitRequestPartition(
-                partition_index=tp.partition, committed_offset=offset, committed_metadata=metadata
-            )
-        )
-    return offset_commit.OffsetCommitRequest(
-        group_id=group,
-        topics=[
-            offset_commit.OffsetCommitRequestTopic(name=topic, partitions=partitions)
-            for topic, partitions in topics.items()
-        ],
+    def part_for(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
+        offset, metadata = commits[tp]
+        return oc.OffsetCommitRequestPartition(tp.partition, offset, committed_metadata=metadata)
+
+    topics = per_topic(
+        commits, lambda name, parts: oc.OffsetCommitRequestTopic(name, partitions=parts), part_for
     )
+    return oc.OffsetCommitRequest(group_id=group, topics=topics)
 
 
 def _parts(response: Any) -> Parts:

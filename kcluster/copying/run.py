@@ -38,7 +38,7 @@ from kcluster.errors import (
     UsageError,
 )
 from kcluster.model import TopicPartition, counted, first_names, printable
-from kcluster.wire.messages.create_acls import AclCreation
+from kcluster.wire.acl import Acl
 
 STEP_MS: Final = 200
 
@@ -82,7 +82,7 @@ class Copy:
         """Why topics that have appeared in the source since the plan are not copied."""
         self._held_back: set[tuple[TopicPartition, int]] = set()
         """The open transactions of which a copy that follows has told."""
-        self._acls: list[AclCreation] = []
+        self._acls: list[Acl] = []
         self._masks = None if request.mask is None else Masks(Path(request.mask), source.registry)
         with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
             self._source = stack.enter_context(admin_for(source.brokers))
