@@ -12,18 +12,18 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from signal import SIGKILL
 from typing import Final
 
 import msgspec
 
-from kcluster.cluster.roles import leader_of, partition_named, state_of
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.cluster.roles import find_partition, leader_of
 from kcluster.config import Settings
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
 from kcluster.errors import Unhealthy
 from kcluster.model import TopicPartition, counted
-from kcluster.observe.composing import read_image
 from kcluster.observe.event_traces import trace_of
-from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
@@ -87,39 +87,31 @@ def kill_leader_ahead(
     on. The old leader starts again after `restart_after_ms`. Returns when it has compared its log
     with that of the new leader.
 
-    `on_step` is called after the kill, and with each further step. Raises UsageError when the
+    `on_step` is called after the kill, and with each further step. Raises Unhealthy when the
     partition has no leader or no in-sync follower."""
     deadline = time.monotonic() + timeout_ms / 1000
-    with connect(cluster) as control, connect(cluster) as follower, BusClient() as servers:
-        description = control.describe()
-        states = [info.state for info in description.processes]
-        image = read_image(servers, states)
-        if image is None:
-            raise Unhealthy("the cluster's metadata cannot be read",
-                             "neither the coordinator nor a broker answers",
-                             "kcluster status")  # fmt: skip
-        tp = partition_named(partition, image)
-        leader, state = leader_of(tp, image), state_of(tp, image)
-        running = {state.id for state in states if state.state == "running"}
+    with ProcessConnections.to(cluster) as connections, connect(cluster) as follower:
+        control, image = connections.control, connections.image()
+        tp, state = find_partition(partition, image)
+        leader, running = leader_of(tp, image), connections.ids_in("running")
         followers = sorted(id for id in state.replicas if id != leader and id in running)
         if not set(followers) & set(state.isr):
-            raise Unhealthy(f"{tp} has no follower that is in sync, so nobody could take over",
-                             f"replicas: {list(state.replicas)}, in sync: {list(state.isr)}",
-                             "kcluster status --wait-healthy")  # fmt: skip
+            raise Unhealthy(
+                f"{tp} has no follower that is in sync, so nobody could take over",
+                f"replicas: {list(state.replicas)}, in sync: {list(state.isr)}",
+                "kcluster status --wait-healthy",
+            )
         # A paused broker is fenced when its last heartbeat is older than the session timeout. It
         # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.
-        session_ms = Settings(description.options).int("broker.session.timeout.ms")
+        session_ms = Settings(control.describe().options).int("broker.session.timeout.ms")
         ahead_ms = min(AHEAD_MS, session_ms // 3)
         events = follower.follow(-1, PATIENCE_MS)
         next(events)
-        control.command(
-            c.Kill(
-                [leader], restart_after_ms=restart_after_ms, paused=followers, paused_ms=ahead_ms
-            )
-        )
+        kill = c.Kill([leader], SIGKILL, restart_after_ms, paused=followers, paused_ms=ahead_ms)
+        control.command(kill)
         happened = KilledAhead(*tp, leader, followers)
         on_step(happened)
-        for event in _about(events, tp, deadline):
+        for event in _events_of(events, tp, deadline):
             if _is_step(happened, event, state.leader_epoch):
                 on_step(happened)
             if happened.lost >= 0:
@@ -127,11 +119,11 @@ def kill_leader_ahead(
         return happened
 
 
-def _about(
+def _events_of(
     events: Iterator[list[ClusterEvent]], tp: TopicPartition, deadline: float
 ) -> Iterator[ClusterEvent]:
-    for found in events:
-        yield from (event for event in found if (event.topic, event.partition) == tp)
+    for batch in events:
+        yield from (event for event in batch if (event.topic, event.partition) == tp)
         if time.monotonic() > deadline:
             return
 

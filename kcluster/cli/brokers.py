@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,15 +16,12 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import argument, option, shared
 from kcluster.cli.recovery import recoveries_shown
-from kcluster.errors import InvalidInput, NotFound, Unhealthy
-from kcluster.model import COORDINATOR, TopicPartition, address_text
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.errors import InvalidInput
+from kcluster.model import COORDINATOR, address_text
+from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names
 from kcluster.wire import control as c
-
-if TYPE_CHECKING:
-    from kcluster.core.metadata.records import PartitionChanged
 
 app = typer.Typer()
 
@@ -63,31 +60,6 @@ def _carry_out(control: ControlClient, command: ProcessCommand) -> None:
     with recoveries_shown(control):
         control.command(command)
     output.tick(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
-
-
-def partition_state(
-    control: ControlClient, servers: BusClient, text: str, example: str
-) -> tuple[TopicPartition, PartitionChanged]:
-    """The partition `text`, with its replicas and its leader.
-
-    Raises UsageError when the partition does not exist (exit code 4).
-    """
-    from kcluster.observe.composing import read_image
-
-    tp = parse_partition(text, example)
-    image = read_image(servers, control.states())
-    if image is None:
-        raise Unhealthy("the cluster's metadata cannot be read",
-                         "neither the coordinator nor a broker answers",
-                         "kcluster status")  # fmt: skip
-    state = image.partition(tp)
-    if state is None:
-        raise NotFound(
-            f"there is no partition {tp}",
-            f"topics: {', '.join(sorted(image.topics)) or 'none'}",
-            "kcluster topic ls",
-        )
-    return tp, state
 
 
 @app.command(name="start-broker")
@@ -168,21 +140,17 @@ def pause_broker(
     with connect(cluster) as control:
         chosen = selected(control, ids, coordinator=coordinator)
         if followers_of is not None:
-            chosen += [id for id in _followers_of(control, followers_of) if id not in chosen]
+            chosen += [id for id in _followers_of(cluster, followers_of) if id not in chosen]
         _carry_out(control, c.Pause(chosen, for_ms))
 
 
-def _followers_of(control: ControlClient, text: str) -> list[int]:
-    with BusClient() as servers:
-        example = "kcluster pause-broker --followers-of orders-0"
-        tp, state = partition_state(control, servers, text, example)
-    running = {each.id for each in control.states() if each.state == "running"}
-    found = [id for id in state.replicas if id != state.leader and id in running]
-    if not found:
-        raise Unhealthy(f"{tp} has no running follower",
-                         f"its replicas are on brokers {list(state.replicas)}",
-                         "kcluster status")  # fmt: skip
-    return found
+def _followers_of(cluster: str, text: str) -> list[int]:
+    from kcluster.cluster import roles
+    from kcluster.cluster.process_connections import ProcessConnections
+
+    tp = parse_partition(text, "kcluster pause-broker --followers-of orders-0")
+    with ProcessConnections.to(cluster) as connections:
+        return roles.followers_of(tp, connections.image(), connections.ids_in("running"))
 
 
 @app.command(name="resume-broker")

@@ -6,14 +6,15 @@ It can repeat the kills, and write checked records meanwhile, like `kcluster loa
 from __future__ import annotations
 
 import contextlib
+import dataclasses
+import itertools
 import random
 import signal
-import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
-import msgspec
 import typer
+from msgspec.structs import asdict, replace
 
 from kcluster.cli import output
 from kcluster.cli.brokers import (
@@ -21,7 +22,6 @@ from kcluster.cli.brokers import (
     Ids,
     Timeout,
     check_ids,
-    partition_state,
     selected,
 )
 from kcluster.cli.options import (
@@ -30,38 +30,32 @@ from kcluster.cli.options import (
     Format,
     OutputFormat,
     milliseconds,
+    parse_partition,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.cli.verdict import as_json, command_of, conclude
+from kcluster.cli.verdict import as_json, command_of, conclude, print_report
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
     EXIT_INTERRUPTED,
     InvalidInput,
     TimedOut,
-    Unhealthy,
-    UsageError,
 )
-from kcluster.model import NO_LEADER, counted, output_id
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.model import counted, output_id
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
-    from kcluster.chaos.kills import KillPlan
-    from kcluster.chaos.load import Load
-    from kcluster.chaos.report import Report
+    from kcluster.chaos.kills import KillPlan, KillResult
     from kcluster.observe.timeline import Step, Timeline
 
 app = typer.Typer()
 
 SIGNALS = ("KILL", "TERM", "INT")
 WAITS = ("none", "detected", "elected", "recovered")
+LEADER_EXAMPLE = "kcluster kill-broker --leader-of orders-0"
 
 RESTART_MS = 1_000
 """Delay before the restart with `--wait recovered`, when `--restart-after` is not given."""
-
-LOADED_S = 10.0
-"""Longest wait for the first acknowledged record of a load."""
 
 
 @app.command(name="kill-broker")
@@ -126,26 +120,31 @@ def kill_broker(
     if output_format is Format.JSON:
         output.be_quiet()
     number = signal_name.upper().removeprefix("SIG")
+    wait = wait.lower()
     if pause_followers:
         others = ids or random_one or coordinator or power_loss or check or times > 1
-        if leader_of is None or others or number != "KILL" or wait.lower() != "none":
-            raise InvalidInput("--pause-followers needs --leader-of, and no other broker or wait",
-                             "it kills one leader, and waits until that is back",
-                             "kcluster kill-broker --leader-of orders-0 --pause-followers")  # fmt: skip
+        if leader_of is None or others or number != "KILL" or wait != "none":
+            raise InvalidInput(
+                "--pause-followers needs --leader-of, and no other broker or wait",
+                "it kills one leader, and waits until that is back",
+                f"{LEADER_EXAMPLE} --pause-followers",
+            )
         return _kill_ahead(cluster, leader_of, restart_after, milliseconds(timeout), output_format)
     if number not in SIGNALS:
-        raise InvalidInput(f"unknown value for --signal: {signal_name}",
-                         "valid values are KILL, TERM and INT",
-                         "kcluster kill-broker 2 --signal TERM")  # fmt: skip
+        what, why = (
+            f"unknown value for --signal: {signal_name}",
+            "valid values are KILL, TERM and INT",
+        )
+        raise InvalidInput(what, why, "kcluster kill-broker 2 --signal TERM")
     if power_loss and number != "KILL":
-        raise InvalidInput("--power-loss and --signal cannot be used together",
-                         "a power failure leaves no time for a clean shutdown",
-                         "kcluster kill-broker 2 --power-loss")  # fmt: skip
-    wait = wait.lower()
+        what = "--power-loss and --signal cannot be used together"
+        why = "a power failure leaves no time for a clean shutdown"
+        raise InvalidInput(what, why, "kcluster kill-broker 2 --power-loss")
     if wait not in WAITS:
-        raise InvalidInput(f"unknown value for --wait: {wait}",
-                         f"valid values are {', '.join(WAITS)}",
-                         "kcluster kill-broker 2 --wait elected")  # fmt: skip
+        what, why = f"unknown value for --wait: {wait}", f"valid values are {', '.join(WAITS)}"
+        raise InvalidInput(what, why, "kcluster kill-broker 2 --wait elected")
+    if random_one and seed is None:
+        seed = random.randrange(1 << 32)
     restart_after_ms = RESTART_MS if wait == "recovered" else None
     plan = KillPlan(
         signal.Signals[f"SIG{number}"],
@@ -155,33 +154,22 @@ def kill_broker(
         times,
         milliseconds(interval),
         power_loss,
+        seed=seed if random_one else None,
+        leader_of=None if leader_of is None else parse_partition(leader_of, LEADER_EXAMPLE),
+        has_check=check,
     )
     check_ids(ids, "kill-broker", is_enough=coordinator or random_one or leader_of is not None)
-    if random_one and seed is None:
-        seed = random.randrange(1 << 32)
-    chance = random.Random(seed)
-
-    with connect(cluster) as control, connect(cluster) as follower, BusClient() as servers:
-        fixed = selected(control, ids, coordinator=coordinator)
-
-        def choose() -> list[int]:
-            chosen = list(fixed)
-            if random_one:
-                chosen.append(_random_one(control, cluster, chance))
-            if leader_of is not None:
-                chosen.append(_leader_of(control, servers, leader_of))
-            return list(dict.fromkeys(chosen))
-
-        killing = _Run(
-            plan=plan,
-            signal_name=number,
-            seed=seed if random_one else None,
-            is_json=output_format is Format.JSON,
-            has_check=check,
-            first_id=control.describe().first_id,
-            command=command_of(context, **({"seed": seed} if random_one else {})),
-        )
-        return killing.run(cluster, control, follower, servers, choose)
+    with connect(cluster) as control:
+        plan = dataclasses.replace(plan, ids=selected(control, ids, coordinator=coordinator))
+        first_id = control.describe().first_id
+    command = command_of(context, **({"seed": seed} if random_one else {}))
+    result = _carry_out(cluster, plan, command, output_format)
+    if result.timelines or result.check is not None:
+        if output_format is Format.JSON:
+            output.json(_as_json(plan, result, first_id))
+        else:
+            _print_result(plan, result)
+    return _exit_code(result)
 
 
 def _kill_ahead(
@@ -203,142 +191,103 @@ def _kill_ahead(
             for text in new:
                 output.data(text)
 
-    with connect(cluster) as control, BusClient() as servers:
-        _leader_of(control, servers, partition)
+    tp = parse_partition(partition, LEADER_EXAMPLE)
     restart_ms = RESTART_MS if restart_after is None else milliseconds(restart_after)
-    happened = kill_leader_ahead(cluster, partition, restart_ms, timeout_ms, show)
+    happened = kill_leader_ahead(cluster, tp, restart_ms, timeout_ms, show)
     if output_format is Format.JSON:
-        output.json({"schema": 1, **msgspec.structs.asdict(happened)})
+        output.json({"schema": 1, **asdict(happened)})
     if happened.lost < 0:
-        raise TimedOut(
-            f"broker {happened.killed} was not back in sync within {output.duration(timeout_ms)}",
-            "", f"kcluster status -c {cluster}",
-        )  # fmt: skip
+        what = f"broker {happened.killed} was not back in sync within {output.duration(timeout_ms)}"
+        raise TimedOut(what, "", f"kcluster status -c {cluster}")
     return 0
 
 
-class _Run(msgspec.Struct, kw_only=True):
-    """One run of the command: carries out the kills and prints what they caused."""
+def _has_summary(plan: KillPlan) -> bool:
+    """Whether to print one line for each kill and a summary, instead of a single timeline."""
+    return plan.has_check or plan.times > 1
 
-    plan: KillPlan
-    signal_name: str
-    seed: int | None
-    is_json: bool
-    has_check: bool
-    first_id: int
-    command: str
-    """The command line that repeats the run."""
-    kills: list[Timeline] = []
-    is_interrupted: bool = False
 
-    @property
-    def _is_long(self) -> bool:
-        """Whether to print one line for each kill and a summary, instead of a single timeline."""
-        return self.has_check or self.plan.times > 1
+def _carry_out(cluster: str, plan: KillPlan, command: str, output_format: Format) -> KillResult:
+    """Carry out the kills, and print their progress. `command` repeats the run."""
+    from kcluster.chaos.kills import CheckStep, carry_out
 
-    def run(
-        self,
-        cluster: str,
-        control: ControlClient,
-        follower: ControlClient,
-        servers: BusClient,
-        choose: Callable[[], list[int]],
-    ) -> int:
-        from kcluster.chaos import kills
-        from kcluster.observe.failover import Failover
+    numbers = itertools.count(1)
 
-        if self._is_long and self.seed is not None:
-            output.note(f"to choose the same brokers again: --seed {self.seed}")
-        problem: UsageError | None = None
-        report = None
-        with _until_interrupted(self._is_long or self.plan.until != "none") as is_over:
-            failover = Failover(control, follower, servers, is_over)
-            load = _begin_load(cluster, failover, is_over, self.command) if self.has_check else None
-            try:
-                for timeline in kills.run(self.plan, failover, choose, is_over):
-                    self.kills.append(timeline)
-                    if self._is_long:
-                        self._print_kill(timeline)
-            except UsageError as refused:
-                problem = refused
-            self.is_interrupted = is_over()
-            if load is not None:
-                report = conclude(_end_load(load), cluster, None, self.command)
-        if self.kills or report is not None:
-            self._print(report)
-        if report is not None and report.exit_code == EXIT_CHECK_FAILED:
-            if problem is not None:
-                output.error(problem)
-            return EXIT_CHECK_FAILED
-        if problem is not None:
-            raise problem
-        if self.is_interrupted or not self.kills:
-            return EXIT_INTERRUPTED
-        last = self.kills[-1]
-        if not kills.is_finished(last, self.plan.until):
-            raise TimedOut(
-                f"the step {self.plan.until!r} was not reached within"
-                f" {output.duration(self.plan.timeout_ms)}",
-                f"the last step was {last.reached()}",
-                f"kcluster status -c {cluster}",
+    def print_step(step: Timeline | CheckStep) -> None:
+        if step is CheckStep.AWAIT_REPLICAS:
+            output.note(
+                "writing has ended; waiting for acknowledgements and until all replicas are in sync"
             )
-        return report.exit_code if report is not None else 0
+        elif step is CheckStep.READ_REPLICAS:
+            output.note("reading every replica to look for lost records")
+        elif _has_summary(plan) and output_format is not Format.JSON:
+            output.data(_line(next(numbers), plan, step))
 
-    def _print_kill(self, timeline: Timeline) -> None:
-        line = _line(len(self.kills), self.plan, timeline)
-        output.data(line) if not self.is_json else output.note(line)
+    if _has_summary(plan) and plan.seed is not None:
+        output.note(f"to choose the same brokers again: --seed {plan.seed}")
+    with _until_interrupted(_has_summary(plan) or plan.until != "none") as is_over:
+        result = carry_out(cluster, plan, print_step, is_over, command)
+        if result.check is not None:
+            result.check = conclude(result.check, cluster, None, command)
+    return result
 
-    def _print(self, report: Report | None) -> None:
-        from kcluster.chaos.kills import spreads
 
-        if self.is_json:
-            output.json(self._as_json(report))
-            return
-        if not self._is_long:
-            for timeline in self.kills:
-                for step in timeline.steps():
-                    output.data(line_of(step))
-            return
-        seed = "" if self.seed is None else f", --seed {self.seed}"
-        of = f" of {self.plan.times}" if len(self.kills) < self.plan.times else ""
-        output.data(f"{len(self.kills)}{of} kills{seed}")
-        for name, spread in spreads(self.kills).items():
-            output.data(
-                f"  {name.replace('_', ' '):<12}"
-                f" p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
-            )
-        if report is not None:
-            from kcluster.cli.verdict import print_report
+def _exit_code(result: KillResult) -> int:
+    """Return the exit code of the run, or raise its error. Lost records count before all else."""
+    check_code = 0 if result.check is None else result.check.exit_code
+    if check_code == EXIT_CHECK_FAILED:
+        if result.error is not None:
+            output.error(result.error)
+        return check_code
+    if result.error is not None:
+        raise result.error
+    return EXIT_INTERRUPTED if result.is_interrupted else check_code
 
-            print_report(report)
 
-    def _as_json(self, report: Report | None) -> dict[str, Any]:
-        from kcluster.chaos.kills import STEPS, moment_ms, spreads
+def _print_result(plan: KillPlan, result: KillResult) -> None:
+    from kcluster.chaos.kills import spreads
 
-        result: dict[str, Any] = {"schema": 1, "signal": self.signal_name, "seed": self.seed}
-        if not self._is_long:
-            [timeline] = self.kills
-            return {**result, "reached": timeline.stage, "timeline": self._steps(timeline)}
-        return {
-            **result,
-            "kills": [
-                {
-                    "ids": [output_id(id, self.first_id) for id in timeline.victims],
-                    **{f"{step}_ms": moment_ms(timeline, step) for step in STEPS},
-                    "timeline": self._steps(timeline),
-                }
-                for timeline in self.kills
-            ],
-            "summary": spreads(self.kills),
-            "is_interrupted": self.is_interrupted,
-            "check": None if report is None else as_json(report),
-        }
+    if not _has_summary(plan):
+        for step in result.timelines[0].steps():
+            output.data(line_of(step))
+        return
+    seed = "" if plan.seed is None else f", --seed {plan.seed}"
+    of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
+    output.data(f"{len(result.timelines)}{of} kills{seed}")
+    for name, spread in spreads(result.timelines).items():
+        output.data(
+            f"  {name.replace('_', ' '):<12}"
+            f" p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
+        )
+    if result.check is not None:
+        print_report(result.check)
 
-    def _steps(self, timeline: Timeline) -> list[Step]:
-        return [
-            msgspec.structs.replace(step, id=output_id(step.id, self.first_id))
-            for step in timeline.steps()
-        ]
+
+def _as_json(plan: KillPlan, result: KillResult, first_id: int) -> dict[str, Any]:
+    from kcluster.chaos.kills import STEPS, moment_ms, spreads
+
+    def steps(timeline: Timeline) -> list[Step]:
+        return [replace(step, id=output_id(step.id, first_id)) for step in timeline.steps()]
+
+    signal_name = signal.Signals(plan.signal).name.removeprefix("SIG")
+    head = {"schema": 1, "signal": signal_name, "seed": plan.seed}
+    if not _has_summary(plan):
+        [timeline] = result.timelines
+        return {**head, "reached": timeline.stage, "timeline": steps(timeline)}
+    return {
+        **head,
+        "kills": [
+            {
+                "ids": [output_id(id, first_id) for id in timeline.victims],
+                **{f"{step}_ms": moment_ms(timeline, step) for step in STEPS},
+                "timeline": steps(timeline),
+            }
+            for timeline in result.timelines
+        ],
+        "summary": spreads(result.timelines),
+        "is_interrupted": result.is_interrupted,
+        "check": None if result.check is None else as_json(result.check),
+    }
 
 
 @contextlib.contextmanager
@@ -354,28 +303,6 @@ def _until_interrupted(has_report: bool) -> Iterator[Callable[[], bool]]:
 
     with interrupts() as interrupted:
         yield interrupted.is_set
-
-
-def _begin_load(cluster: str, failover: Any, is_over: Callable[[], bool], command: str) -> Load:
-    from kcluster.chaos.load import Load, LoadPlan
-
-    load = Load(LoadPlan(duration_s=None), cluster, command)
-    load.prepare()
-    load.start()
-    deadline = time.monotonic() + LOADED_S
-    while not load.tick().acknowledged and time.monotonic() < deadline and not is_over():
-        failover.idle(time.monotonic() + 0.02)
-    return load
-
-
-def _end_load(load: Load) -> Report:
-    load.stop()
-    output.note(
-        "writing has ended; waiting for acknowledgements and until all replicas are in sync"
-    )
-    load.finish()
-    output.note("reading every replica to look for lost records")
-    return load.judge()
 
 
 # --- texts of the steps ---------------------------------------------------------------------
@@ -420,34 +347,3 @@ def _description(step: Step) -> str:
         case "in_sync":
             return f"back in the ISR of {count}{after}"
     return step.event
-
-
-# --- which brokers --------------------------------------------------------------------------
-
-
-def _random_one(control: ControlClient, cluster: str, chance: random.Random) -> int:
-    running = [
-        info.state.id
-        for info in control.describe().processes
-        if info.state.id >= 0 and info.state.state in ("running", "paused")
-    ]
-    if not running:
-        raise UsageError(
-            f"no broker of cluster {cluster} is running",
-            "--random chooses among running brokers",
-            "kcluster start-broker --all",
-        )
-    return chance.choice(sorted(running))
-
-
-def _leader_of(control: ControlClient, servers: BusClient, text: str) -> int:
-    """The broker that leads the partition `text`.
-
-    Raises UsageError when the partition does not exist (exit code 4) or has no leader (10).
-    """
-    tp, state = partition_state(control, servers, text, "kcluster kill-broker --leader-of orders-0")
-    if state.leader == NO_LEADER:
-        raise Unhealthy(f"{tp} has no leader",
-                         "no broker with a replica that may lead is running",
-                         "kcluster status")  # fmt: skip
-    return state.leader

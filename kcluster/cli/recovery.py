@@ -53,16 +53,16 @@ class RecoveryLine:
 
 
 @contextmanager
-def recoveries_shown(control: ControlClient) -> Iterator[None]:
+def recoveries_shown(control: ControlClient) -> Iterator[RecoveryLine]:
     """Within the context, show the recovery progress that the supervisor reports."""
     line = RecoveryLine()
 
     def show(working: Working) -> None:
-        for each in working.recoveries:
-            line.show(each.id, each.done_bytes, each.total_bytes)
+        for recovery in working.recoveries:
+            line.show(recovery.id, recovery.done_bytes, recovery.total_bytes)
 
     control.on_working = show
     try:
-        yield
+        yield line
     finally:
         line.end()

@@ -1,17 +1,10 @@
-"""`kcluster restart`: restart brokers, all at once or with `--rolling` one after another.
-
-A rolling restart goes on to the next broker when the replicas of the last one are in sync again,
-so that never more than one replica of a partition is down:
-
-    wait until all replicas are in sync
-    for each broker:  stop (leaders move to other brokers) --> start --> wait until it is in sync
-"""
+"""`kcluster restart`: restart brokers, all at once or with `--rolling` one after another."""
 
 from __future__ import annotations
 
-import itertools
 import time
-from typing import Any
+from collections.abc import Sequence
+from functools import partial
 
 import typer
 
@@ -26,17 +19,12 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import argument, flag, option
-from kcluster.cli.recovery import recoveries_shown
-from kcluster.errors import TimedOut, Unhealthy
-from kcluster.observe.composing import read_image
-from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.find import connect
+from kcluster.cli.recovery import RecoveryLine, recoveries_shown
+from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
+from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.wire import control as c
 
 app = typer.Typer()
-
-POLL_S = 0.02
-"""Time between two checks of the ISRs."""
 
 
 @app.command()
@@ -61,17 +49,16 @@ def restart(
     kcluster restart 2 3
     """
     timeout_ms = milliseconds(timeout)
-    with connect(cluster) as control, BusClient() as servers:
+    with ProcessConnections.to(cluster) as connections:
+        control = connections.control
         chosen = broker_ids(ids) or brokers(control)
         begun = time.monotonic()
-        if not rolling:
-            with recoveries_shown(control):
+        steps: Sequence[object] = [{"id": id} for id in chosen]
+        with recoveries_shown(control) as line:
+            if rolling:
+                steps = rolling_restart(connections, chosen, timeout_ms, partial(_print_step, line))
+            else:
                 control.command(c.Restart(chosen, timeout_ms))
-            steps = [{"id": id} for id in chosen]
-        else:
-            _check_all_running(control, cluster)
-            _await_in_sync(control, servers, None, timeout_ms)
-            steps = [_restart_one(control, servers, id, timeout_ms) for id in chosen]
         total_ms = round((time.monotonic() - begun) * 1000, 1)
     if output_format is Format.JSON:
         output.json({"schema": 1, "rolling": rolling, "ms": total_ms, "brokers": steps})
@@ -79,70 +66,10 @@ def restart(
         output.tick(f"{len(steps)} broker(s) restarted in {output.duration(total_ms)}")
 
 
-def _check_all_running(control: ControlClient, cluster: str) -> None:
-    """Raise UsageError when a broker is not running.
-
-    With a second broker down, partitions could have fewer replicas than `min.insync.replicas`.
-    """
-    for info in control.describe().processes:
-        if info.state.id >= 0 and info.state.state != "running":
-            raise Unhealthy(
-                f"broker {info.state.id} is {info.state.state}",
-                "a rolling restart needs all brokers to be running",
-                f"kcluster start-broker {info.state.id} -c {cluster}",
-            )
-
-
-def _restart_one(
-    control: ControlClient, servers: BusClient, id: int, timeout_ms: int
-) -> dict[str, Any]:
-    moments = [time.monotonic()]
-    control.command(c.Stop([id], timeout_ms))
-    moments.append(time.monotonic())
-    with recoveries_shown(control):
-        control.command(c.Start([id], timeout_ms))
-    moments.append(time.monotonic())
-    _await_in_sync(control, servers, id, timeout_ms)
-    moments.append(time.monotonic())
-    stop, start, sync = (
-        round((later - earlier) * 1000, 1) for earlier, later in itertools.pairwise(moments)
-    )
+def _print_step(line: RecoveryLine, broker: RestartedBroker) -> None:
+    line.end(broker.id)
     output.note(
-        f"broker {id}: stopped in {output.duration(stop)}, started in {output.duration(start)},"
-        f" in sync after another {output.duration(sync)}"
+        f"broker {broker.id}: stopped in {output.duration(broker.stop_ms)},"
+        f" started in {output.duration(broker.start_ms)},"
+        f" in sync after another {output.duration(broker.in_sync_ms)}"
     )
-    return {"id": id, "stop_ms": stop, "start_ms": start, "in_sync_ms": sync}
-
-
-def _await_in_sync(
-    control: ControlClient, servers: BusClient, id: int | None, timeout_ms: int
-) -> None:
-    """Wait until broker `id` is in the ISR of each of its partitions; None means every broker.
-
-    Raises UsageError when that takes longer than `timeout_ms`.
-    """
-    deadline = time.monotonic() + timeout_ms / 1000
-    while True:
-        missing = _missing(control, servers, id)
-        if not missing:
-            return
-        if time.monotonic() >= deadline:
-            raise TimedOut(
-                f"not all replicas are in sync after {output.duration(timeout_ms)}",
-                missing,
-                "kcluster status",
-            )
-        time.sleep(POLL_S)
-
-
-def _missing(control: ControlClient, servers: BusClient, id: int | None) -> str:
-    """A sentence that names a replica out of sync; "" when all are in sync."""
-    image = read_image(servers, control.states())
-    if image is None:
-        return "neither the coordinator nor a broker answers"
-    for name, topic in sorted(image.topics.items()):
-        for index, state in sorted(topic.partitions.items()):
-            for replica in state.replicas:
-                if id in (None, replica) and replica not in state.isr:
-                    return f"broker {replica} is not in the ISR of {name}-{index}"
-    return ""

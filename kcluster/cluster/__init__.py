@@ -13,13 +13,15 @@ AsyncCluster has the same methods, as coroutines. The files:
     cluster       Cluster: starts and ends it, and brings it back to an earlier state
     clients       its methods about clients and users
     breaking      its methods that break and repair it
-    waiting       its methods that wait for a state
     copying       its method that copies topics from or to another cluster
+    waiting       its methods that wait for a state; `timeout` has their error
+    maintenance   its methods that restart, add and remove brokers, and move replicas
+    operations/   the steps of these methods, which the commands use too
     running       what these methods share: connections to the processes, and the state
     topic         Topic: writes and reads the records of one topic
     security      users, ACLs and certificates
     reset         makes a used cluster like a new one
-    connections   to the processes of a cluster, for each thread
+    connections   the Kafka clients of each thread; `process_connections` has the other connections
     roles         finds the broker with a role, such as the leader of a partition
     faults        breaks parts of a cluster whose processes keep running
     chaos         breaks it by a scenario
@@ -28,9 +30,35 @@ AsyncCluster has the same methods, as coroutines. The files:
     asynchronous  AsyncCluster and AsyncTopic
 """
 
-from kcluster.cluster.asynchronous import AsyncCluster, AsyncTopic
-from kcluster.cluster.cluster import Cluster
-from kcluster.cluster.topic import Topic
-from kcluster.cluster.waiting import ClusterTimeout
+from __future__ import annotations
+
+import importlib
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from kcluster.cluster.asynchronous import AsyncCluster, AsyncTopic
+    from kcluster.cluster.cluster import Cluster
+    from kcluster.cluster.timeout import ClusterTimeout
+    from kcluster.cluster.topic import Topic
 
 __all__ = ["AsyncCluster", "AsyncTopic", "Cluster", "ClusterTimeout", "Topic"]
+
+_MODULES: Final = {
+    "AsyncCluster": "asynchronous",
+    "AsyncTopic": "asynchronous",
+    "Cluster": "cluster",
+    "ClusterTimeout": "timeout",
+    "Topic": "topic",
+}
+"""The module of each public name. A module is imported when one of its names is first used, so that
+a command that needs one of the `operations` does not load the Kafka clients."""
+
+
+def __getattr__(name: str) -> Any:
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(importlib.import_module(f"{__name__}.{_MODULES[name]}"), name)
+
+
+def __dir__() -> list[str]:
+    return __all__

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, Unpack
 
 from kcluster.cluster import roles
@@ -22,29 +22,27 @@ class BreakingMethods(RunningCluster):
 
     def kill(self, broker: int | None = None, **role: Unpack[Role]) -> int:
         """End a process with SIGKILL. It stays down until `start`."""
-        return self._signalled(broker, role, c.Kill)
+        return self._signal(broker, role, c.Kill)
 
     def pause(self, broker: int | None = None, **role: Unpack[Role]) -> int:
         """Stop a process with SIGSTOP. It keeps its connections, and does nothing."""
-        return self._signalled(broker, role, c.Pause)
+        return self._signal(broker, role, c.Pause)
 
     def stop(self, broker: int | None = None, **role: Unpack[Role]) -> int:
         """End a process with a controlled shutdown."""
-        return self._signalled(broker, role, c.Stop)
+        return self._signal(broker, role, c.Stop)
 
     def restart(self, broker: int | None = None, **role: Unpack[Role]) -> int:
         """End a process with a controlled shutdown, and start it again."""
-        return self._signalled(broker, role, c.Restart)
+        return self._signal(broker, role, c.Restart)
 
     def start(self, broker: int | None = None) -> list[int]:
         """Start a process that has ended, or all of them. Returns when they serve requests."""
-        ended = [s.id for s in self._control.states() if s.state in ENDED]
-        return self._repaired(broker, ended, c.Start)
+        return self._repair(broker, ENDED, c.Start)
 
     def resume(self, broker: int | None = None) -> list[int]:
         """Continue a paused process, or all of them."""
-        paused = [s.id for s in self._control.states() if s.state == "paused"]
-        return self._repaired(broker, paused, c.Resume)
+        return self._repair(broker, ("paused",), c.Resume)
 
     @property
     def fault(self) -> Faults:
@@ -72,17 +70,18 @@ class BreakingMethods(RunningCluster):
         Returns at once. If fewer than `min_faults` faults strike, its end raises UsageError."""
         return Chaos(self.name, scenario, duration, seed, min_faults)
 
-    def _signalled(
+    def _signal(
         self, broker: int | None, role: Role, command: Callable[[list[int]], c.Command]
     ) -> int:
         id = self._process(broker, role)
         self._control.command(command([id]))
         return output_id(id, self._first_id)
 
-    def _repaired(
-        self, broker: int | None, all_: list[int], command: Callable[[list[int]], c.Command]
+    def _repair(
+        self, broker: int | None, states: Iterable[str], command: Callable[[list[int]], c.Command]
     ) -> list[int]:
-        ids = all_ if broker is None else [broker]
+        """Send the command for `broker`, or else for all processes in one of these states."""
+        ids = self._connections.ids_in(*states) if broker is None else [broker]
         if ids:
             self._control.command(command(ids))
         return [output_id(id, self._first_id) for id in ids]
@@ -98,4 +97,4 @@ class BreakingMethods(RunningCluster):
         image = self.image()
         if "leader_of" in role:
             return roles.leader_of(role["leader_of"], image)
-        return roles.follower_of(role["follower_of"], image, self._running())
+        return roles.followers_of(role["follower_of"], image, self._running())[0]

@@ -16,7 +16,8 @@ from kcluster.client.producer import Producer
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.exchange import Patience
 from kcluster.client_core.producer_settings import ProducerSettings
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.supervisor_client.control import ControlClient
 
 REQUEST_MS: Final = 2000
 """The request timeout of the Kafka clients. It is short, because a test may pause the broker that
@@ -25,8 +26,10 @@ they wait for."""
 PATIENCE: Final = Patience(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
 
 
-class Connections:
-    """The connections of one thread. Each is opened when it is first used."""
+class Connections(ProcessConnections):
+    """Adds a producer and an admin client to the connections of one thread."""
+
+    _NAMES = ("producer", "admin", "servers", "control")
 
     def __init__(
         self,
@@ -37,17 +40,9 @@ class Connections:
         """`connect` connects to the supervisor. The Kafka clients use `bootstrap` and `security`.
         When `bootstrap` is None, they use ZeroMQ, and brokers do not list them among the clients
         of a test."""
-        self._connect: Final = connect
+        super().__init__(connect)
         self._bootstrap: Final = bootstrap
         self._security: Final = security
-
-    @cached_property
-    def control(self) -> ControlClient:
-        return self._connect()
-
-    @cached_property
-    def servers(self) -> BusClient:
-        return BusClient()
 
     @cached_property
     def admin(self) -> Admin:
@@ -66,10 +61,3 @@ class Connections:
 
     def _where(self) -> Where:
         return self._bootstrap or over_bus(self.control)
-
-    def close(self, *names: str) -> None:
-        """Close the connections with these names, or all. They are opened again when needed."""
-        for name in names or ("producer", "admin", "servers", "control"):
-            connection = vars(self).pop(name, None)
-            if connection is not None:
-                connection.close()

@@ -9,9 +9,10 @@ the controller    kill(controller=True)
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import TYPE_CHECKING, TypedDict
 
-from kcluster.errors import ArgumentError, InvalidInput, UsageError
+from kcluster.errors import ArgumentError, NotFound, Unhealthy
 from kcluster.model import NO_LEADER, TopicPartition
 
 if TYPE_CHECKING:
@@ -31,8 +32,10 @@ class Role(TypedDict, total=False):
     controller: bool
 
 
-def partition_named(name: PartitionName, image: ClusterImage) -> TopicPartition:
-    """The partition of this name. Raises UsageError when it does not exist."""
+def find_partition(
+    name: PartitionName, image: ClusterImage
+) -> tuple[TopicPartition, PartitionChanged]:
+    """Return the partition of this name, and its state. Raises NotFound when it does not exist."""
     if not isinstance(name, str):
         tp = TopicPartition(*name)
     elif name in image.topics:
@@ -40,43 +43,43 @@ def partition_named(name: PartitionName, image: ClusterImage) -> TopicPartition:
         tp = TopicPartition(name, 0)
     else:
         topic, _, number = name.rpartition("-")
-        tp = TopicPartition(topic, int(number)) if number.isdigit() else TopicPartition(name, 0)
-    topic_image = image.topics.get(tp.topic)
-    if topic_image is None:
-        known = ", ".join(sorted(image.topics)) or "none"
-        raise InvalidInput(f"there is no topic {tp.topic}", f"topics: {known}")
-    if tp.partition not in topic_image.partitions:
-        count = len(topic_image.partitions)
-        raise InvalidInput(
-            f"there is no partition {tp}", f"the topic's partitions are 0 to {count - 1}",
-        )  # fmt: skip
-    return tp
+        tp = TopicPartition(topic, int(number)) if number.isdecimal() else TopicPartition(name, 0)
+    if tp.topic not in image.topics:
+        why = f"topics: {', '.join(sorted(image.topics)) or 'none'}"
+        raise NotFound(f"there is no topic {tp.topic}", why, "kcluster topic ls")
+    if (state := image.partition(tp)) is None:
+        why = f"the topic's partitions are 0 to {len(image.topics[tp.topic].partitions) - 1}"
+        raise NotFound(f"there is no partition {tp}", why, "kcluster topic ls")
+    return tp, state
 
 
-def state_of(tp: TopicPartition, image: ClusterImage) -> PartitionChanged:
-    return image.topics[tp.topic].partitions[tp.partition]
+def partition_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:
+    """Return the leader and the replicas of all partitions, sorted by topic and number."""
+    return {
+        TopicPartition(name, index): state
+        for name, topic in sorted(image.topics.items())
+        for index, state in sorted(topic.partitions.items())
+    }
 
 
 def leader_of(name: PartitionName, image: ClusterImage) -> int:
-    """The broker that leads the partition. Raises UsageError when there is none."""
-    tp = partition_named(name, image)
-    leader = state_of(tp, image).leader
-    if leader == NO_LEADER:
-        raise UsageError(f"{tp} has no leader", "no replica in its ISR is running")
-    return leader
+    """Return the broker that leads the partition. Raises Unhealthy when there is none."""
+    tp, state = find_partition(name, image)
+    if state.leader == NO_LEADER:
+        why = "no broker with a replica that may lead is running"
+        raise Unhealthy(f"{tp} has no leader", why, "kcluster status")
+    return state.leader
 
 
-def follower_of(name: PartitionName, image: ClusterImage, running: set[int]) -> int:
-    """A running follower of the partition, preferably one in the ISR. Raises UsageError when there
-    is none."""
-    tp = partition_named(name, image)
-    state = state_of(tp, image)
+def followers_of(name: PartitionName, image: ClusterImage, running: Container[int]) -> list[int]:
+    """Return the running followers of the partition, those in the ISR first. Raises Unhealthy when
+    there is none."""
+    tp, state = find_partition(name, image)
     followers = [id for id in state.replicas if id != state.leader and id in running]
     if not followers:
-        raise UsageError(
-            f"{tp} has no running follower", f"its replicas are on brokers {list(state.replicas)}"
-        )
-    return next((id for id in followers if id in state.isr), followers[0])
+        why = f"its replicas are on brokers {list(state.replicas)}"
+        raise Unhealthy(f"{tp} has no running follower", why, "kcluster status")
+    return sorted(followers, key=lambda follower: follower not in state.isr)
 
 
 def check_one(**given: object) -> None:

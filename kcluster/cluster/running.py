@@ -16,7 +16,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.forks import OfOneProcess, see_fork
 from kcluster.observe.clients import connected_clients
-from kcluster.observe.composing import ask_snapshot, read_image
+from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -39,7 +39,7 @@ class RunningCluster(OfOneProcess):
     directory: Path
     """The directory of the cluster's data and logs."""
     security = Security()
-    """Whether the cluster has TLS, sign-in and ACLs."""
+    """Whether the cluster has TLS, authentication and ACLs."""
     _is_open: bool
     """Whether this object can still be used."""
     _is_ephemeral: bool
@@ -147,13 +147,8 @@ class RunningCluster(OfOneProcess):
 
     def image(self) -> ClusterImage:
         """The metadata of the controller, or of a broker while the controller does not run. Raises
-        UsageError when no process answers."""
-        image = read_image(self._servers, self._control.states())
-        if image is None:
-            raise UsageError(
-                f"cluster {self.name} has no process that answers", "all are ended or paused"
-            )
-        return image
+        Unhealthy when no process responds."""
+        return self._connections.image()
 
-    def _running(self) -> set[int]:
-        return {state.id for state in self._control.states() if state.state == "running"}
+    def _running(self) -> list[int]:
+        return self._connections.ids_in("running")

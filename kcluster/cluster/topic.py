@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from kcluster import clock
 from kcluster.client_core.places import Consumed, From, Place
 from kcluster.cluster.connections import PATIENCE
-from kcluster.cluster.roles import partition_named, state_of
+from kcluster.cluster.roles import find_partition
 from kcluster.forks import OfOneProcess
 from kcluster.model import TopicPartition, counted
 from kcluster.wire.records import Header
@@ -133,5 +133,5 @@ class Partition:
 
     @property
     def _state(self) -> PartitionChanged:
-        image = self._cluster.image()
-        return state_of(partition_named(self.tp, image), image)
+        _, state = find_partition(self.tp, self._cluster.image())
+        return state

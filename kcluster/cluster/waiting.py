@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
 from kcluster import clock
@@ -11,8 +11,9 @@ from kcluster.client_core.results import Group
 from kcluster.cluster import roles
 from kcluster.cluster.roles import PartitionName
 from kcluster.cluster.running import RunningCluster
+from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import UsageError
+from kcluster.core.metadata.records import PartitionChanged
 from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.observe.progress import STALLED_S, Distances, RecoveryDeadline
 
@@ -22,10 +23,6 @@ POLL_S: Final = 0.005
 T = TypeVar("T")
 
 
-class ClusterTimeout(UsageError, TimeoutError):
-    """The cluster did not reach a state in time. The message says what its state was, and why."""
-
-
 class WaitingMethods(RunningCluster):
     """Each method takes a timeout in seconds."""
 
@@ -33,13 +30,12 @@ class WaitingMethods(RunningCluster):
         """Wait until a running broker leads the partition, and return its id."""
 
         def led(image: ClusterImage) -> int | str:
-            tp = roles.partition_named(partition, image)
-            leader = roles.state_of(tp, image).leader
-            if leader == NO_LEADER:
+            tp, state = roles.find_partition(partition, image)
+            if state.leader == NO_LEADER:
                 return f"{tp} has no leader"
-            return (
-                leader if leader in self._running() else f"broker {leader}, which led {tp}, ended"
-            )
+            if state.leader not in self._running():
+                return f"broker {state.leader}, which led {tp}, ended"
+            return state.leader
 
         return self._wait(led, timeout)
 
@@ -49,28 +45,22 @@ class WaitingMethods(RunningCluster):
         """Wait until all replicas of the partition are in sync. Without `partition`, wait for all
         partitions. Without `timeout`, the wait ends when no replica has joined its ISR for 30 s."""
 
-        def wanted(image: ClusterImage) -> list[TopicPartition]:
-            if partition is not None:
-                return [roles.partition_named(partition, image)]
-            return [
-                TopicPartition(name, index)
-                for name, topic in image.topics.items()
-                for index in topic.partitions
-            ]
+        def states(image: ClusterImage) -> Iterable[tuple[TopicPartition, PartitionChanged]]:
+            if partition is None:
+                return roles.partition_states(image).items()
+            return [roles.find_partition(partition, image)]
 
-        def whole(image: ClusterImage) -> str | None:
-            for tp in wanted(image):
-                state = roles.state_of(tp, image)
+        def in_sync(image: ClusterImage) -> str | None:
+            for tp, state in states(image):
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
             return None
 
         def out_of_sync(image: ClusterImage) -> Distances:
-            for tp in wanted(image):
-                state = roles.state_of(tp, image)
+            for tp, state in states(image):
                 yield from (((tp, id), id not in state.isr) for id in state.replicas)
 
-        self._wait(whole, timeout, out_of_sync)
+        self._wait(in_sync, timeout, out_of_sync)
 
     def wait_for_group(self, group: str, members: int = 1, timeout: float = WAIT_S) -> Group:
         """Wait until the consumer group is stable and has this number of members."""
@@ -86,18 +76,18 @@ class WaitingMethods(RunningCluster):
 
     def _wait(
         self,
-        look: Callable[[ClusterImage], T | str],
+        check: Callable[[ClusterImage], T | str],
         timeout: float | None,
         distances: Callable[[ClusterImage], Distances] = lambda image: (),
     ) -> T:
-        """Call `look` until it returns something else than a text, which says what is missing.
+        """Call `check` until it returns a result instead of a text that says what is missing.
         Without a timeout, `distances` shows whether there is progress."""
         deadline = RecoveryDeadline(clock.monotonic(), timeout)
-        while isinstance(found := look(image := self.image()), str):
+        while isinstance(result := check(image := self.image()), str):
             if deadline.has_passed(clock.monotonic(), distances(image)):
-                raise self.timed_out(found, STALLED_S if timeout is None else timeout)
+                raise self.timed_out(result, STALLED_S if timeout is None else timeout)
             clock.sleep(POLL_S)
-        return found
+        return result
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
         """The error for a wait that has ended without success, with the problems of the cluster."""

@@ -176,8 +176,8 @@ class ExistingKafka(Cluster):
                 )
         return image
 
-    def _running(self) -> set[int]:
-        return set(self.own_admin.ids())
+    def _running(self) -> list[int]:
+        return self.own_admin.ids()
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
         return ClusterTimeout(f"after {timeout:g} s, {what}", f"the Kafka is {self.bootstrap}")

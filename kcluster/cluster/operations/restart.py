@@ -1,0 +1,94 @@
+"""The rolling restart, during which at most one replica of a partition is down.
+
+wait until all replicas are in sync
+for each broker:  stop (leaders move to other brokers) --> start --> wait until it is in sync
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster import clock
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.cluster.roles import partition_states
+from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.errors import Unhealthy
+from kcluster.model import time_text
+from kcluster.wire import control as c
+
+POLL_S: Final = 0.02
+"""Time between two checks of the ISRs."""
+
+
+class RestartedBroker(msgspec.Struct, frozen=True):
+    """How long each step took in the restart of one broker."""
+
+    id: int
+    stop_ms: float
+    start_ms: float
+    in_sync_ms: float
+    """Time from the end of the start until the broker was in the ISR of all its partitions."""
+
+
+def rolling_restart(
+    connections: ProcessConnections,
+    ids: Sequence[int],
+    timeout_ms: int,
+    on_step: Callable[[RestartedBroker], None],
+) -> list[RestartedBroker]:
+    """Restart these brokers one after another; without `ids`, all brokers.
+
+    Raises Unhealthy when a broker is not running at the beginning, and TimedOut when a step takes
+    longer than `timeout_ms`."""
+    control = connections.control
+    brokers = [process for process in control.states() if process.id >= 0]
+    # With a second broker down, partitions could have fewer replicas than `min.insync.replicas`.
+    for broker in brokers:
+        if broker.state != "running":
+            raise Unhealthy(
+                f"broker {broker.id} is {broker.state}",
+                "a rolling restart needs all brokers to be running",
+                f"kcluster start-broker {broker.id} -c {control.name}",
+            )
+    _await_in_sync(connections, None, timeout_ms)
+    restarted = []
+    for id in ids or [broker.id for broker in brokers]:
+        stop_ms = _duration_ms(control.command, c.Stop([id], timeout_ms))
+        start_ms = _duration_ms(control.command, c.Start([id], timeout_ms))
+        in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
+        restarted.append(RestartedBroker(id, stop_ms, start_ms, in_sync_ms))
+        on_step(restarted[-1])
+    return restarted
+
+
+def _duration_ms(step: Callable[..., object], *arguments: object) -> float:
+    """Call `step` with these arguments, and return how long the call took."""
+    begun = clock.monotonic()
+    step(*arguments)
+    return round((clock.monotonic() - begun) * 1000, 1)
+
+
+def _await_in_sync(connections: ProcessConnections, id: int | None, timeout_ms: int) -> None:
+    """Wait until broker `id` is in the ISR of each of its partitions; None means every broker."""
+    deadline = clock.monotonic() + timeout_ms / 1000
+    while why := _why_out_of_sync(connections, id):
+        if clock.monotonic() >= deadline:
+            what = f"not all replicas are in sync after {time_text(timeout_ms)}"
+            raise ClusterTimeout(what, why, f"kcluster status -c {connections.control.name}")
+        clock.sleep(POLL_S)
+
+
+def _why_out_of_sync(connections: ProcessConnections, id: int | None) -> str:
+    """Return a sentence that names a replica that is out of sync; "" when all are in sync."""
+    try:
+        states = partition_states(connections.image())
+    except Unhealthy as error:
+        return error.why
+    for tp, state in states.items():
+        for replica in state.replicas:
+            if id in (None, replica) and replica not in state.isr:
+                return f"broker {replica} is not in the ISR of {tp}"
+    return ""

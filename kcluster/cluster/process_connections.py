@@ -1,0 +1,69 @@
+"""The connections to the supervisor and the servers of a local cluster.
+
+Commands and `Cluster` pass them to the functions of `operations`. This module imports no Kafka
+client, so that the commands start quickly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property, partial
+from typing import ClassVar, Final, Self
+
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.errors import Unhealthy
+from kcluster.observe.composing import read_image
+from kcluster.supervisor_client import find
+from kcluster.supervisor_client.control import BusClient, ControlClient
+
+
+class ProcessConnections:
+    """The connections of one thread. Each connection is opened when it is first used."""
+
+    _NAMES: ClassVar[tuple[str, ...]] = ("servers", "control")
+    """The attributes that hold a connection, in the order in which they are closed."""
+
+    def __init__(self, connect: Callable[[], ControlClient]) -> None:
+        """`connect` connects to the supervisor."""
+        self._connect: Final = connect
+
+    @classmethod
+    def to(cls, cluster: str) -> Self:
+        """Return connections to the cluster of this name, for a `with` block."""
+        return cls(partial(find.connect, cluster))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @cached_property
+    def control(self) -> ControlClient:
+        return self._connect()
+
+    @cached_property
+    def servers(self) -> BusClient:
+        return BusClient()
+
+    def image(self) -> ClusterImage:
+        """Read the metadata of the controller, or of a broker while the controller does not run.
+        Raises Unhealthy when no process responds."""
+        image = read_image(self.servers, self.control.states())
+        if image is None:
+            raise Unhealthy(
+                "the cluster's metadata cannot be read",
+                "neither the coordinator nor a broker answers",
+                f"kcluster status -c {self.control.name}",
+            )
+        return image
+
+    def ids_in(self, *states: str) -> list[int]:
+        """Return the ids of the processes that are in one of these states, such as "running"."""
+        return [process.id for process in self.control.states() if process.state in states]
+
+    def close(self, *names: str) -> None:
+        """Close the connections with these names, or all. They are opened again when needed."""
+        for name in names or self._NAMES:
+            if (connection := vars(self).pop(name, None)) is not None:
+                connection.close()
