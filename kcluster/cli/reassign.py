@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import contextmanager
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,22 +25,14 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import (
     InvalidInput,
-    NotFound,
-    TimedOut,
-    UsageError,
 )
 from kcluster.model import TopicPartition, counted
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kcluster.core.metadata.image import ClusterImage
-    from kcluster.reassignment.carry_out import Progress, Reassigner, Refusal
-    from kcluster.reassignment.plan import Move
+    from kcluster.reassignment.carry_out import Cancelled, Copying, Planned, Reassigner, Step
 
 app = typer.Typer()
 
-POLL_S = 0.1
 MOVES_SHOWN = 20
 """Number of moves that are printed without `-o wide`."""
 BAR_CHARS = 24
@@ -103,211 +95,55 @@ def reassign(
             "kcluster reassign --balance --dry-run",
         )
     rate = throttle_rate(throttle)
-    with working(cluster) as work:
-        plan: list[Move] = []
+    from kcluster.cluster.operations.reassign import choose_moves, partitions_named
+
+    with reassigner_of(cluster, output_format) as reassigner:
+        moves = []
         if is_plan:
-            image = work.image()
-            bytes_of = sizes(work)
-            plan = _plan(image, bytes_of, names or [], to, from_broker, replicas, file, cluster)
-            carry_out(work, plan, bytes_of, rate, output_format, is_dry=dry_run)
+            brokers = broker_ids(to), broker_ids(from_broker)
+            assignment = None if file is None else _read(file)
+            moves = choose_moves(reassigner, names or [], *brokers, replicas, assignment=assignment)
+            reassigner.start(moves, rate, is_dry_run=dry_run)
             if dry_run:
                 return
         elif cancel:
-            _cancel(work, names or [], output_format, cluster)
+            reassigner.cancel(partitions_named(names or [], reassigner.image(), cluster))
+        elif rate:
+            reassigner.throttle_ongoing(rate)
+            output.tick(f"copying is limited to {output.size(rate)}/s to and from each broker")
         elif rate is not None:
-            _throttle(work, rate)
+            was_set = reassigner.unthrottle()
+            output.tick("the throttle is removed" if was_set else "no throttle was set")
         if wait:
-            follow(work, plan, milliseconds(timeout), cluster)
+            reassigner.wait(moves, milliseconds(timeout))
         elif status:
-            _status(work, output_format)
-        elif throttle is not None and work.is_throttled():
+            _print_status(reassigner, output_format)
+        elif throttle is not None and reassigner.throttles():
             output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
 
 
 @contextmanager
-def working(cluster: str) -> Iterator[Reassigner]:
-    from kcluster.reassignment.carry_out import Reassigner
-    from kcluster.supervisor_client.control import BusClient
-    from kcluster.supervisor_client.find import connect
+def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
+    """Connect a Reassigner that prints its steps."""
+    from kcluster.cli import waiting
+    from kcluster.cluster.process_connections import ProcessConnections
+    from kcluster.reassignment.carry_out import Cancelled, Completed, Copying, Planned, Reassigner
 
-    with connect(cluster) as control, BusClient() as servers:
-        yield Reassigner(control, servers, cluster)
+    def print_step(step: Step) -> None:
+        match step:
+            case Planned():
+                _print_plan(step, output_format)
+            case Copying():
+                bar.draw(step)
+            case Completed(elapsed_s):
+                bar.close()
+                took = output.duration(elapsed_s * 1000)
+                output.tick(f"all reassignments are complete after {took}")
+            case Cancelled():
+                _print_cancelled(step, output_format)
 
-
-# --- the plan -----------------------------------------------------------------------------
-
-
-def _plan(
-    image: ClusterImage,
-    bytes_of: dict[TopicPartition, int],
-    texts: list[str],
-    to: list[str] | None,
-    away: list[str] | None,
-    replicas: int | None,
-    file: Path | None,
-    cluster: str,
-) -> list[Move]:
-    from kcluster.reassignment import plan as r
-
-    current = r.assignments(image)
-    partitions = _partitions(image, texts, cluster)
-    if file is not None:
-        target = _read(file)
-        for tp in target:
-            if tp not in current:
-                raise _unknown(str(tp), image, cluster)
-        return r.moves(current, {tp: target[tp] for tp in partitions if tp in target})
-    running = [broker.id for broker in image.alive() if not broker.is_shutting_down]
-    if to or away or replicas is not None:
-        targets = _checked_brokers(image, broker_ids(to), cluster) if to else running
-        leaving = _checked_brokers(image, broker_ids(away), cluster) if away else []
-        if away:
-            partitions = [tp for tp in partitions if set(leaving) & set(current[tp])]
-        targets = [id for id in targets if id not in leaving]
-        return r.moves(current, r.to_brokers(current, partitions, targets, replicas))
-    balanced = r.balance({tp: current[tp] for tp in partitions}, running, bytes_of)
-    return r.moves(current, balanced)
-
-
-def _read(file: Path) -> dict[TopicPartition, list[int]]:
-    import sys
-
-    from kcluster.reassignment.plan import from_json
-
-    if str(file) == "-":
-        return from_json(sys.stdin.buffer.read(), "standard input")
-    try:
-        return from_json(file.read_bytes(), str(file))
-    except OSError as error:
-        raise InvalidInput(
-            f"cannot read {file}", error.strerror or "", "kcluster reassign --help"
-        ) from None
-
-
-def _partitions(image: ClusterImage, texts: list[str], cluster: str) -> list[TopicPartition]:
-    """The partitions that the arguments name; all partitions without arguments."""
-    if not texts:
-        texts = sorted(image.topics)
-    found: dict[TopicPartition, None] = {}
-    for text in texts:
-        name, _, index = text.rpartition("-")
-        if text in image.topics:
-            all = sorted(image.topics[text].partitions)
-            found |= {TopicPartition(text, each): None for each in all}
-        elif (
-            name in image.topics
-            and index.isdecimal()
-            and int(index) in image.topics[name].partitions
-        ):
-            found[TopicPartition(name, int(index))] = None
-        else:
-            raise _unknown(text, image, cluster)
-    return list(found)
-
-
-def _unknown(text: str, image: ClusterImage, cluster: str) -> UsageError:
-    names = ", ".join(sorted(image.topics)[:10]) or "none"
-    return NotFound(
-        f"there is no topic or partition {text}",
-        f"topics of cluster {cluster}: {names}",
-        f"kcluster topic ls -c {cluster}",
-    )
-
-
-def _checked_brokers(image: ClusterImage, ids: list[int], cluster: str) -> list[int]:
-    """The ids unchanged. Raises UsageError when the cluster has no such broker."""
-    for id in ids:
-        if id not in image.brokers:
-            raise no_broker(id, image.brokers, cluster)
-    return ids
-
-
-def no_broker(id: int, known: Iterable[int], cluster: str) -> UsageError:
-    return NotFound(
-        f"no broker {id} in cluster {cluster}",
-        f"its brokers are {', '.join(map(str, sorted(known)))}",
-        f"kcluster status -c {cluster}",
-    )
-
-
-def carry_out(
-    work: Reassigner,
-    plan: list[Move],
-    bytes_of: dict[TopicPartition, int],
-    rate: int | None,
-    output_format: Format,
-    *,
-    is_dry: bool,
-) -> None:
-    show(plan, bytes_of, rate, output_format, is_dry=is_dry)
-    if is_dry or not plan:
-        return
-    if rate:
-        work.throttle(plan, rate)
-    refused = work.start(plan)
-    if refused:
-        raise _refused(refused, len(plan))
-
-
-def _refused(refused: Sequence[Refusal], asked: int) -> UsageError:
-    return UsageError(
-        f"{len(refused)} of {counted(asked, 'partition')} refused",
-        str(refused[0]),
-        "kcluster reassign --status",
-    )
-
-
-def sizes(work: Reassigner) -> dict[TopicPartition, int]:
-    """The size of each partition in bytes, which is that of its largest replica."""
-    return {
-        TopicPartition(each.topic, each.partition): max(
-            (replica.size or 0 for replica in each.replicas), default=0
-        )
-        for each in work.snapshot().partitions
-    }
-
-
-def show(
-    plan: Sequence[Move],
-    bytes_of: dict[TopicPartition, int],
-    rate: int | None,
-    output_format: Format,
-    *,
-    is_dry: bool,
-) -> None:
-    copied = sum(bytes_of.get(move.tp, 0) * len(move.adding) for move in plan)
-    if output_format is Format.JSON:
-        output.json(
-            {
-                "schema": 1,
-                "version": 1,
-                "partitions": [
-                    {"topic": m.topic, "partition": m.partition, "replicas": m.target,
-                     "before": m.before, "bytes": bytes_of.get(m.tp, 0) * len(m.adding)}
-                    for m in plan
-                ],
-                "throttle": rate or None,
-                "dry_run": is_dry,
-            }
-        )  # fmt: skip
-        return
-    if not plan:
-        output.note("no replica has to be moved")
-        return
-    shown = plan if output_format is Format.WIDE else plan[:MOVES_SHOWN]
-    rows = [
-        [str(m.tp), m.before, m.target, output.size(bytes_of.get(m.tp, 0) * len(m.adding))]
-        for m in shown
-    ]
-    output.table(["PARTITION", "REPLICAS", "NEW REPLICAS", "TO COPY"], rows, numbers=["TO COPY"])
-    if len(shown) < len(plan):
-        output.note(f"and {counted(len(plan) - len(shown), 'more partition')}, which -o wide shows")
-    replicas = sum(len(move.adding) for move in plan)
-    at = f", at most {output.size(rate)}/s to and from each broker" if rate else ""
-    output.note(
-        f"{counted(len(plan), 'partition')}, {counted(replicas, 'replica')} to copy:"
-        f" {output.size(copied)}{at}" + ("; nothing was changed (--dry-run)" if is_dry else "")
-    )
+    with waiting.shown(), ProcessConnections.to(cluster) as connections, closing(_Bar()) as bar:
+        yield Reassigner(connections, print_step)
 
 
 def throttle_rate(text: str | None) -> int | None:
@@ -319,56 +155,56 @@ def throttle_rate(text: str | None) -> int | None:
     return size(text, "--throttle", "kcluster reassign --balance --throttle 10M")
 
 
-# --- ongoing reassignments ----------------------------------------------------------------
+def _read(file: Path) -> dict[TopicPartition, list[int]]:
+    from kcluster.reassignment.plan import from_json
+
+    if str(file) == "-":
+        return from_json(sys.stdin.buffer.read(), "standard input")
+    try:
+        return from_json(file.read_bytes(), str(file))
+    except OSError as error:
+        why = error.strerror or ""
+        raise InvalidInput(f"cannot read {file}", why, "kcluster reassign --help") from None
 
 
-def _throttle(work: Reassigner, rate: int) -> None:
-    """Set or remove the throttle of the ongoing reassignments."""
-    from kcluster.reassignment.plan import Move
-
-    if not rate:
-        was_set = work.unthrottle()
-        output.tick("the throttle is removed" if was_set else "no throttle was set")
-        return
-    ongoing = [
-        Move(each.topic, each.partition, [id for id in each.replicas if id not in each.adding],
-             [id for id in each.replicas if id not in each.removing])
-        for each in work.progress()
-    ]  # fmt: skip
-    if not ongoing:
-        raise UsageError(
-            "there is nothing to throttle", "no partition is being reassigned",
-            "kcluster reassign --balance --throttle 10M",
-        )  # fmt: skip
-    work.throttle(ongoing, rate)
-    output.tick(f"copying is limited to {output.size(rate)}/s to and from each broker")
-
-
-def _cancel(work: Reassigner, texts: list[str], output_format: Format, cluster: str) -> None:
-    image = work.image()
-    partitions = set(_partitions(image, texts, cluster))
-    ongoing = [
-        TopicPartition(each.topic, each.partition)
-        for each in work.progress()
-        if TopicPartition(each.topic, each.partition) in partitions
-    ]
-    # A reassignment may have become complete since it was listed, which is no error.
-    refused = [r for r in work.cancel(ongoing) if r.error != "NO_REASSIGNMENT_IN_PROGRESS"]
-    if not work.progress():
-        work.unthrottle()
+def _print_plan(plan: Planned, output_format: Format) -> None:
+    moves, rate = plan.moves, plan.bytes_per_s
     if output_format is Format.JSON:
-        output.json({"schema": 1, "cancelled": [str(tp) for tp in ongoing], "refused": refused})
-    elif ongoing:
-        output.tick(f"{len(ongoing) - len(refused)} reassignments are cancelled")
+        partitions = [
+            {"topic": m.topic, "partition": m.partition, "replicas": m.target,
+             "before": m.before, "bytes": m.copy_bytes}
+            for m in moves
+        ]  # fmt: skip
+        file = {"version": 1, "partitions": partitions}  # what -f reads
+        output.json({"schema": 1, **file, "throttle": rate, "dry_run": plan.is_dry_run})
+        return
+    if not moves:
+        output.note("no replica has to be moved")
+        return
+    shown = moves if output_format is Format.WIDE else moves[:MOVES_SHOWN]
+    rows = [[str(m.tp), m.before, m.target, output.size(m.copy_bytes)] for m in shown]
+    output.table(["PARTITION", "REPLICAS", "NEW REPLICAS", "TO COPY"], rows, numbers=["TO COPY"])
+    if hidden := len(moves) - len(shown):
+        output.note(f"and {counted(hidden, 'more partition')}, which -o wide shows")
+    replicas = counted(sum(len(move.adding) for move in moves), "replica")
+    copied = output.size(sum(move.copy_bytes for move in moves))
+    limit = f", at most {output.size(rate)}/s to and from each broker" if rate else ""
+    dry = "; nothing was changed (--dry-run)" if plan.is_dry_run else ""
+    output.note(f"{counted(len(moves), 'partition')}, {replicas} to copy: {copied}{limit}{dry}")
+
+
+def _print_cancelled(step: Cancelled, output_format: Format) -> None:
+    if output_format is Format.JSON:
+        names = [str(tp) for tp in step.partitions]
+        output.json({"schema": 1, "cancelled": names, "refused": step.refused})
+    elif step.partitions:
+        output.tick(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
     else:
         output.note("no partition is being reassigned")
-    if refused:
-        raise _refused(refused, len(ongoing))
 
 
-def _status(work: Reassigner, output_format: Format) -> None:
-    ongoing = work.progress()
-    is_throttled = work.is_throttled()
+def _print_status(reassigner: Reassigner, output_format: Format) -> None:
+    ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttles())
     if output_format is Format.JSON:
         output.json({"schema": 1, "throttled": is_throttled, "partitions": ongoing})
         return
@@ -377,85 +213,38 @@ def _status(work: Reassigner, output_format: Format) -> None:
         if is_throttled:
             output.note(f"a throttle is still set; to remove it: {REMOVES_THROTTLE}")
         return
-    rows = [
-        [f"{each.topic}-{each.partition}", each.replicas, each.adding, each.removing,
-         f"{output.size(each.copied)} of {output.size(each.size)}", f"{_percent(each)} %"]
-        for each in ongoing
-    ]  # fmt: skip
+    rows = []
+    for p in ongoing:
+        copied = f"{output.size(p.copied)} of {output.size(p.size)}"
+        percent = 100 * p.copied // p.size if p.size else 0
+        rows.append([str(p.tp), p.replicas, p.adding, p.removing, copied, f"{percent} %"])
     columns = ["PARTITION", "REPLICAS", "ADDS", "REMOVES", "COPIED", "DONE"]
     output.table(columns, rows, numbers=["COPIED", "DONE"])
-
-
-def _percent(each: Progress) -> int:
-    return 100 * each.copied // each.size if each.size else 0
-
-
-def follow(
-    work: Reassigner,
-    plan: Sequence[Move],
-    timeout_ms: int,
-    cluster: str,
-    *,
-    is_over: Callable[[list[Progress]], bool] = lambda ongoing: not ongoing,
-) -> None:
-    """Wait until the reassignments are complete, and show their progress on a terminal.
-
-    Then remove the throttle, and elect the preferred leaders of the partitions in `plan`. `is_over`
-    gets the ongoing reassignments, and decides whether the wait is over. Raises UsageError when it
-    takes longer than `timeout_ms`.
-    """
-    begun = time.monotonic()
-    bar = _Bar()
-    while True:
-        ongoing = work.progress()
-        if is_over(ongoing):
-            break
-        bar.draw(ongoing, time.monotonic() - begun)
-        if time.monotonic() - begun > timeout_ms / 1000:
-            bar.end()
-            why = "the brokers have not applied the last changes yet"
-            for first in ongoing[:1]:
-                brokers = ", ".join(map(str, first.adding or first.replicas))
-                why = f"{first.topic}-{first.partition} waits until these are in sync: {brokers}"
-            took = output.duration(timeout_ms)
-            raise TimedOut(
-                f"{counted(len(ongoing), 'partition')} not yet reassigned after {took}", why,
-                f"kcluster reassign --wait -c {cluster}, or --cancel",
-            )  # fmt: skip
-        time.sleep(POLL_S)
-    bar.end()
-    work.unthrottle()
-    work.elect_preferred([move.tp for move in plan])
-    elapsed_ms = (time.monotonic() - begun) * 1000
-    output.tick(f"all reassignments are complete after {output.duration(elapsed_ms)}")
 
 
 class _Bar:
     """A progress bar on a terminal. Partitions that are complete still count with their size."""
 
     def __init__(self) -> None:
-        self._sizes: dict[tuple[str, int], int] = {}
-        self._was_drawn = False
+        self._sizes: dict[TopicPartition, int] = {}
+        self._is_drawn = False
 
-    def draw(self, ongoing: list[Progress], elapsed_s: float) -> None:
-        import sys
-
+    def draw(self, step: Copying) -> None:
         if not sys.stderr.isatty():
             return
-        self._was_drawn = True
-        copied = {(each.topic, each.partition): each.copied for each in ongoing}
-        for each in ongoing:
-            self._sizes[each.topic, each.partition] = each.size
+        self._is_drawn = True
+        self._sizes |= {progress.tp: progress.size for progress in step.ongoing}
         whole = sum(self._sizes.values())
-        done = sum(copied.get(key, size) for key, size in self._sizes.items())
+        done = whole - sum(progress.size - progress.copied for progress in step.ongoing)
         part = done / whole if whole else 0.0
         filled = round(BAR_CHARS * part)
-        speed = output.size(int(done / elapsed_s)) if elapsed_s > 1 else "-"
+        speed = output.size(int(done / step.elapsed_s)) if step.elapsed_s > 1 else "-"
         output.live(
             f"{'█' * filled}{'░' * (BAR_CHARS - filled)} {part:4.0%}  {output.size(done)} of"
-            f" {output.size(whole)}  partitions left: {len(ongoing)}  {speed}/s"
+            f" {output.size(whole)}  partitions left: {len(step.ongoing)}  {speed}/s"
         )
 
-    def end(self) -> None:
-        if self._was_drawn:
+    def close(self) -> None:
+        if self._is_drawn:
             output.live("")
+            self._is_drawn = False

@@ -38,17 +38,26 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from kcluster.cluster.asynchronous import AsyncCluster, AsyncTopic
     from kcluster.cluster.cluster import Cluster
+    from kcluster.cluster.operations.restart import RestartedBroker
     from kcluster.cluster.timeout import ClusterTimeout
     from kcluster.cluster.topic import Topic
+    from kcluster.reassignment.carry_out import ReassignmentProgress
+    from kcluster.reassignment.plan import Move
 
-__all__ = ["AsyncCluster", "AsyncTopic", "Cluster", "ClusterTimeout", "Topic"]
+__all__ = [
+    "AsyncCluster", "AsyncTopic", "Cluster", "ClusterTimeout", "Move", "ReassignmentProgress",
+    "RestartedBroker", "Topic",
+]  # fmt: skip
 
 _MODULES: Final = {
-    "AsyncCluster": "asynchronous",
-    "AsyncTopic": "asynchronous",
-    "Cluster": "cluster",
-    "ClusterTimeout": "timeout",
-    "Topic": "topic",
+    "AsyncCluster": "kcluster.cluster.asynchronous",
+    "AsyncTopic": "kcluster.cluster.asynchronous",
+    "Cluster": "kcluster.cluster.cluster",
+    "ClusterTimeout": "kcluster.cluster.timeout",
+    "Move": "kcluster.reassignment.plan",
+    "ReassignmentProgress": "kcluster.reassignment.carry_out",
+    "RestartedBroker": "kcluster.cluster.operations.restart",
+    "Topic": "kcluster.cluster.topic",
 }
 """The module of each public name. A module is imported when one of its names is first used, so that
 a command that needs one of the `operations` does not load the Kafka clients."""
@@ -57,7 +66,7 @@ a command that needs one of the `operations` does not load the Kafka clients."""
 def __getattr__(name: str) -> Any:
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f"{__name__}.{_MODULES[name]}"), name)
+    return getattr(importlib.import_module(_MODULES[name]), name)
 
 
 def __dir__() -> list[str]:

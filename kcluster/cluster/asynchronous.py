@@ -108,8 +108,15 @@ class AsyncCluster:
 
     def __init__(self, *args: Any, **given: Any) -> None:
         """Takes the arguments of `Cluster`. The cluster starts with `async with`."""
-        self._start = functools.partial(Cluster, *args, **given)
+        self._start: Callable[[], Cluster] = functools.partial(Cluster, *args, **given)
         self._calls = _Calls()
+
+    @classmethod
+    def attach(cls, name: str, *, allow_reset: bool = False) -> Self:
+        """Use a cluster that runs already, from `async with` on. See `Cluster.attach`."""
+        self = cls()
+        self._start = functools.partial(Cluster.attach, name, allow_reset=allow_reset)
+        return self
 
     @classmethod
     @contextmanager
@@ -219,6 +226,14 @@ class AsyncCluster:
     chaos = _of_cluster(Cluster.chaos)
     copy = _of_cluster(Cluster.copy)
     reset = _of_cluster(Cluster.reset)
+    rolling_restart = _of_cluster(Cluster.rolling_restart)
+    add_broker = _of_cluster(Cluster.add_broker)
+    remove_broker = _of_cluster(Cluster.remove_broker)
+    reassign = _of_cluster(Cluster.reassign)
+    reassignments = _of_cluster(Cluster.reassignments)
+    cancel_reassignments = _of_cluster(Cluster.cancel_reassignments)
+    throttle_reassignments = _of_cluster(Cluster.throttle_reassignments)
+    wait_for_reassignments = _of_cluster(Cluster.wait_for_reassignments)
     advance = _of_cluster(Cluster.advance)
     clean_up = _of_cluster(Cluster.clean_up)
     snapshot = _of_cluster(Cluster.snapshot)

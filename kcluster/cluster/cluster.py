@@ -16,6 +16,7 @@ from kcluster.cluster import security, unclosed
 from kcluster.cluster.breaking import BreakingMethods
 from kcluster.cluster.clients import ClientMethods
 from kcluster.cluster.copying import CopyMethods
+from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.reset import reset, topic_exists
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
@@ -28,7 +29,7 @@ from kcluster.processes.launch import Launch
 from kcluster.processes.schemas import checked_directory, register
 from kcluster.processes.snapshot_files import list_snapshots
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up
-from kcluster.supervisor_client.find import read_cluster
+from kcluster.supervisor_client.find import locate, read_cluster, running_cluster
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.wording import Reader, checked_configs, command, worded_for
 from kcluster.wire import control as c
@@ -39,7 +40,7 @@ LINES: Final = msgspec.json.Decoder(c.Line)
 _numbers = itertools.count(1)
 
 
-class Cluster(ClientMethods, BreakingMethods, WaitingMethods, CopyMethods):
+class Cluster(ClientMethods, BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
     """A cluster of this program. It runs when the constructor returns. It ends with `close`, at the
     end of a `with` block, or when this process ends in any way. Its data is then deleted, unless
     `directory` was given.
@@ -118,7 +119,7 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods, CopyMethods):
             watch(self)
             try:
                 self._launch.write(msgspec.json.encode(up))
-                self.bootstrap, self.directory = self._await_start()
+                self.directory = self._await_start()
                 self._reach(self._file())
             except BaseException:
                 self._is_open = False
@@ -136,15 +137,39 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods, CopyMethods):
     _is_owner = True
     """Whether the cluster was started by this object, and ends with it."""
 
+    _allows_reset = True
+
+    @classmethod
+    @checked
+    def attach(cls, name: str, *, allow_reset: bool = False) -> Self:
+        """Use a cluster that runs already, such as "dev" after `kcluster up`. `close` and the end
+        of a `with` block leave it running. `reset` would delete its topics, so that method raises
+        UsageError unless `allow_reset` is given.
+
+        Raises NotRunning when there is no cluster with this name, or when it is stopped."""
+        running_cluster(name)
+        self = cls.__new__(cls)
+        self._allows_reset = allow_reset
+        self._attach(locate(name))
+        return self
+
+    def _attach(self, directory: Path) -> None:
+        """Use the running cluster in this directory, which another process has started."""
+        self.directory, self._is_owner, self._is_ephemeral = directory, False, False
+        file = self._file()
+        self.name, self._is_open = file.name, True
+        self._reach(file)
+        watch(self)
+
     def __repr__(self) -> str:
         return f"Cluster({self.name!r}, {self.bootstrap!r})"
 
-    def _await_start(self) -> tuple[str, Path]:
-        """(bootstrap addresses, directory) of the cluster when it runs. Raises UsageError."""
+    def _await_start(self) -> Path:
+        """Return the directory of the cluster when it runs. Raises UsageError."""
         for text in self._launch.lines():
             match LINES.decode(text):
-                case c.Progress("up", bootstrap=bootstrap, text=directory):
-                    return bootstrap, Path(directory)
+                case c.Progress("up", text=directory):
+                    return Path(directory)
                 case c.Refused() as refused:
                     raise refused.error()
                 case c.Running(_, directory):
@@ -165,8 +190,8 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods, CopyMethods):
         self.close()
 
     def close(self) -> None:
-        """End all processes, and delete the data unless `directory` was given. In a forked child
-        process, this only closes its own connections."""
+        """End all processes, and delete the data unless `directory` was given. After `attach`, and
+        in a forked child process, this only closes the connections of this object."""
         is_copy = self._is_copy
         if not self._is_open:
             return
@@ -233,7 +258,14 @@ class Cluster(ClientMethods, BreakingMethods, WaitingMethods, CopyMethods):
     def reset(self) -> None:
         """Bring the cluster back to the state of a new one: all processes run, and there are no
         faults, topics, consumer groups, quotas and changed configs, and only the schemas of
-        `schemas`. Only its clock stays as it is. No other thread may use this object meanwhile."""
+        `schemas`. Only its clock and the number of its brokers stay as they are. No other thread
+        may use this object meanwhile."""
+        if not self._allows_reset:
+            raise UsageError(
+                f"reset would delete all topics of cluster {self.name}",
+                "this program has not started that cluster",
+                f"Cluster.attach({self.name!r}, allow_reset=True)",
+            )
         self._control.command(c.Heal())
         self.start()
         image = self.image()

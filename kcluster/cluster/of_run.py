@@ -14,8 +14,7 @@ import msgspec
 
 from kcluster.cluster.cluster import Cluster
 from kcluster.errors import UsageError
-from kcluster.forks import watch
-from kcluster.supervisor_client.find import holder, read_cluster
+from kcluster.supervisor_client.find import holder
 
 VARIABLE: Final = "KCLUSTER_RUN"
 
@@ -38,20 +37,16 @@ class ClusterOfRun(Cluster):
 
     def __init__(self, run: Run) -> None:
         """Raises UsageError when the cluster has ended."""
-        self.directory = Path(run.directory)
-        found = read_cluster(self.directory)
-        if found is None or holder(self.directory) is None:
+        if holder(Path(run.directory)) is None:
             raise UsageError(
                 "the cluster of `kcluster run` has ended",
                 "a test or a command has stopped it",
                 "kcluster run -- COMMAND",
             )
-        self.name, self.bootstrap = found.name, found.bootstrap
+        self._attach(Path(run.directory))
         self._run = run
+        self._is_ephemeral = True
         self.schemas = Path(run.schemas) if run.schemas else None
-        self._is_ephemeral = self._is_open = True
-        self._reach(found)
-        watch(self)
 
     @classmethod
     def of_environment(cls) -> Self | None:

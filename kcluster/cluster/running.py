@@ -59,18 +59,23 @@ class RunningCluster(OfOneProcess):
         return self._registry_url
 
     def _file(self) -> ClusterFile:
-        """The present content of cluster.json."""
-        found = read_cluster(self.directory)
-        assert found is not None
-        return found
+        """Read the present content of cluster.json."""
+        file = read_cluster(self.directory)
+        assert file is not None
+        return file
 
-    def _reach(self, found: ClusterFile) -> None:
+    def _read_addresses(self) -> None:
+        """Set `bootstrap`, `host` and `port`, which change when brokers are added or removed."""
+        file = self._file()
+        self.bootstrap, self.host, self.port = file.bootstrap, file.local_host, file.brokers[0].port
+
+    def _reach(self, file: ClusterFile) -> None:
         """Use the running cluster that this file describes."""
-        self.security = found.security
-        self.host, self.port = found.local_host, found.brokers[0].port
-        self._registry_url = found.registry_url
-        self._first_id = found.first_id
-        self._supervisor = found.control_endpoint, found.name, found.supervisor_pid
+        self._read_addresses()
+        self.security = file.security
+        self._registry_url = file.registry_url
+        self._first_id = file.first_id
+        self._supervisor = file.control_endpoint, file.name, file.supervisor_pid
         self._local = threading.local()
         self._connected: list[Connections] = []
 
@@ -89,11 +94,11 @@ class RunningCluster(OfOneProcess):
             raise UsageError(
                 f"cluster {self.name} has ended", "it was closed, or its `with` block is over"
             )
-        found: Connections | None = getattr(self._local, "connections", None)
-        if found is None:
-            found = self._local.connections = self._connect()
-            self._connected.append(found)
-        return found
+        connections: Connections | None = getattr(self._local, "connections", None)
+        if connections is None:
+            connections = self._local.connections = self._connect()
+            self._connected.append(connections)
+        return connections
 
     def _connect(self) -> Connections:
         # No reference leads back to this object, so that it is deleted with its last user.

@@ -26,20 +26,22 @@ class SharedCluster:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster: Final = cluster
+        self._bootstrap: Final = cluster.bootstrap
         self._known: Open = {}
         """The connections that were open at the end of the last test."""
 
     def reset(self, test: pytest.Item) -> bool:
-        """Prepare the cluster for this test. If an earlier one has closed it, moved its clock, or
-        broken it so that this is not possible, end it, and return False.
+        """Prepare the cluster for this test. If an earlier one has closed it, moved its clock,
+        added or removed a broker, or broken it beyond repair, end it, and return False.
 
         Only the report of the test says so, when it fails. A warning would blame the wrong test."""
         if not self.cluster._is_open:
             return False
         try:
             self.cluster.reset()
-            if self.cluster.image().clock.ahead_ms and self.cluster._is_owner:
-                self.cluster.close()  # the clock never moves back
+            is_changed = self.cluster.bootstrap != self._bootstrap
+            if (is_changed or self.cluster.image().clock.ahead_ms) and self.cluster._is_owner:
+                self.cluster.close()  # a reset keeps the brokers and the clock
                 return False
         except KclusterError as error:
             self.cluster.close()

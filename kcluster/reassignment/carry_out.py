@@ -1,41 +1,41 @@
-"""Starts and cancels reassignments, sets their throttle, and reports their progress.
+"""Starts, awaits and cancels reassignments, and sets their throttle.
 
-A running broker is chosen anew for each request, because brokers may be killed meanwhile.
+Brokers and the controller may be killed meanwhile. So each request goes to a broker that runs at
+that moment, and is repeated when it fails.
 """
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any, TypeVar
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Final, TypeVar
 
 import msgspec
 
+from kcluster import clock
+from kcluster.client.admin import Admin
+from kcluster.client.connect import over_bus
+from kcluster.client_core.exchange import TRANSIENT
+from kcluster.client_core.replica_operations import try_alter_partition_reassignments
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kcluster.errors import ErrorCode, UsageError
-from kcluster.model import TopicPartition
-from kcluster.observe.composing import ask_broker_reports, compose, read_image
-from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.model import TopicPartition, counted, time_text
+from kcluster.observe.composing import ask_broker_reports, compose
+from kcluster.observe.snapshot import PartitionStatus
 from kcluster.reassignment.plan import Move, throttled
-from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.requests import any_broker
-from kcluster.wire.messages import alter_partition_reassignments as apr
-from kcluster.wire.messages import elect_leaders as el
-from kcluster.wire.messages import incremental_alter_configs as ic
-from kcluster.wire.messages import unregister_broker as ub
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 REPLICAS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
 
-REQUEST_MS = 3_000
+REQUEST_MS: Final = 3_000
 """Timeout of a single request."""
-RETRY_S = 30
-"""How long failed requests are repeated, because brokers and the controller may be killed during a
-reassignment."""
-UNREGISTER_S = 5
-"""How long to wait until the controller knows that a stopped broker has ended."""
-POLL_S = 0.05
-_SET, _DELETE = 0, 1
+RETRY_S: Final = 30
+"""How long failed requests are repeated."""
+LAG_S: Final = 2
+"""How long the metadata may lack a change, because it comes from a broker while the controller is
+down."""
+POLL_S: Final = 0.1
 
 T = TypeVar("T")
 
@@ -48,12 +48,9 @@ class Refusal(msgspec.Struct, frozen=True):
     error: str
     message: str
 
-    def __str__(self) -> str:
-        return f"{self.topic}-{self.partition}: {self.message or self.error}"
 
-
-class Progress(msgspec.Struct, frozen=True):
-    """The progress of one partition that is being reassigned."""
+class ReassignmentProgress(msgspec.Struct, frozen=True):
+    """The progress of one partition that is being reassigned. The lists have broker ids."""
 
     topic: str
     partition: int
@@ -65,237 +62,271 @@ class Progress(msgspec.Struct, frozen=True):
     size: int
     """Bytes that the new replicas will have together."""
 
+    @property
+    def tp(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
+
+    @property
+    def move(self) -> Move:
+        """The replicas before and after the reassignment."""
+        before = [id for id in self.replicas if id not in self.adding]
+        return Move(*self.tp, before, [id for id in self.replicas if id not in self.removing])
+
+
+class Planned(msgspec.Struct, frozen=True):
+    """These moves are about to start, unless this is a dry run."""
+
+    moves: Sequence[Move]
+    bytes_per_s: int | None
+    is_dry_run: bool
+
+
+class Copying(msgspec.Struct, frozen=True):
+    """These reassignments are still in progress."""
+
+    ongoing: list[ReassignmentProgress]
+    elapsed_s: float
+
+
+class Completed(msgspec.Struct, frozen=True):
+    """The reassignments that were awaited are complete."""
+
+    elapsed_s: float
+
+
+class Cancelled(msgspec.Struct, frozen=True):
+    """The reassignments of these partitions are cancelled, except for the refused ones."""
+
+    partitions: list[TopicPartition]
+    refused: list[Refusal]
+
+
+Step = Planned | Copying | Completed | Cancelled
+
 
 class Reassigner:
-    """Carries out reassignments in one cluster."""
+    """Carries out reassignments in one cluster, and reports their steps to `on_step`."""
 
-    def __init__(self, control: ControlClient, servers: BusClient, cluster: str) -> None:
-        self._control = control
-        self._servers = servers
-        self.cluster = cluster
+    def __init__(
+        self, connections: ProcessConnections, on_step: Callable[[Step], None] = lambda step: None
+    ) -> None:
+        self._connections = connections
+        self._on_step = on_step
+        self.control = connections.control
+        self.cluster = self.control.name
 
-    def _request(self, message: Any) -> Any:
-        """Send a request to any broker, and repeat it when it fails.
+    def _request(
+        self, call: Callable[[Admin], T], failure: str, retriable: Collection[int] = TRANSIENT
+    ) -> T:
+        """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
+        with the text `failure` when the cluster refuses it."""
 
-        Only requests that may be carried out twice are allowed here.
-        """
+        def attempt() -> T:
+            with Admin(over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
+                return call(admin)
 
-        def ask() -> Any:
-            broker = any_broker(self._control.states(), self._servers, self.cluster)
-            response = broker.request(message, timeout_ms=REQUEST_MS)
-            if _has_timed_out(response):
-                raise UsageError(
-                    "the coordinator did not answer",
-                    "it is unknown whether it has carried out the request",
-                    f"kcluster status -c {self.cluster}",
-                )
-            return response
+        try:
+            return _retry(attempt, retriable)
+        except ApiError as error:
+            kind = ClusterTimeout if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
+            raise kind(failure, str(error), f"kcluster status -c {self.cluster}") from None
 
-        return _retried(ask)
+    # --- state ----------------------------------------------------------------------------
 
     def image(self) -> ClusterImage:
-        """The current metadata of the cluster."""
+        """Read the current metadata of the cluster."""
+        return _retry(self._connections.image)
 
-        def ask() -> ClusterImage:
-            image = read_image(self._servers, self._control.states())
-            if image is None:
-                raise UsageError(
-                    "the cluster's metadata cannot be read",
-                    "neither the coordinator nor a broker answers",
-                    f"kcluster status -c {self.cluster}",
-                )
-            return image
+    def _partitions(self) -> list[PartitionStatus]:
+        description, image = self.control.describe(), self.image()
+        reports = ask_broker_reports(self._connections.servers, self.control.states())
+        return compose(description, image, reports).partitions
 
-        return _retried(ask)
+    def sizes(self) -> dict[TopicPartition, int]:
+        """Return the size of each partition in bytes, which is that of its largest replica."""
+        return {
+            TopicPartition(status.topic, status.partition): max(
+                (replica.size or 0 for replica in status.replicas), default=0
+            )
+            for status in self._partitions()
+        }
 
-    def snapshot(self) -> ClusterSnapshot:
-        states = self._control.states()
-        return compose(
-            self._control.describe(), self.image(), ask_broker_reports(self._servers, states)
-        )
+    def progress(self) -> list[ReassignmentProgress]:
+        """Return the progress of all partitions that are being reassigned."""
+        return [_progress_of(status) for status in self._partitions() if status.is_reassigning]
 
     # --- reassignments --------------------------------------------------------------------
 
-    def start(self, moves: Sequence[Move]) -> list[Refusal]:
-        """Start these moves. Returns the errors of those that were refused."""
-        return self._alter([(move.tp, move.target) for move in moves])
+    def start(self, moves: Sequence[Move], bytes_per_s: int | None, *, is_dry_run: bool) -> None:
+        """Start these moves with this throttle. Raises UsageError when one of them is refused."""
+        self._on_step(Planned(moves, bytes_per_s or None, is_dry_run))
+        if is_dry_run or not moves:
+            return
+        if bytes_per_s:
+            self._throttle(moves, bytes_per_s)
+        _check_refusals(self.alter({move.tp: move.target for move in moves}), len(moves))
 
-    def cancel(self, partitions: Iterable[TopicPartition]) -> list[Refusal]:
-        """Cancel the reassignments of these partitions. Returns the errors of those that failed."""
-        return self._alter([(tp, None) for tp in partitions])
+    def cancel(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+        """Cancel the reassignments of these partitions, and return those that had one. Raises
+        UsageError when the cluster refuses that for a partition."""
+        ongoing = sorted({progress.tp for progress in self.progress()}.intersection(partitions))
+        refusals = self.alter(dict.fromkeys(ongoing))
+        # A reassignment may have become complete since it was listed, which is no error.
+        refused = [r for r in refusals if r.error != ErrorCode.NO_REASSIGNMENT_IN_PROGRESS.name]
+        if not self.progress():
+            self.unthrottle()
+        self._on_step(Cancelled(ongoing, refused))
+        _check_refusals(refused, len(ongoing))
+        return ongoing
 
-    def _alter(self, wanted: Sequence[tuple[TopicPartition, list[int] | None]]) -> list[Refusal]:
-        topics: dict[str, list[apr.ReassignablePartition]] = {}
-        for tp, replicas in wanted:
-            topics.setdefault(tp.topic, []).append(
-                apr.ReassignablePartition(partition_index=tp.partition, replicas=replicas)
-            )
-        response = self._request(
-            apr.AlterPartitionReassignmentsRequest(
-                topics=[
-                    apr.ReassignableTopic(name=name, partitions=partitions)
-                    for name, partitions in topics.items()
-                ]
-            )
+    def alter(self, targets: Mapping[TopicPartition, list[int] | None]) -> list[Refusal]:
+        """Request these replicas, or with None the end of a reassignment. Returns the refusals."""
+        errors = self._request(
+            lambda admin: admin.do(try_alter_partition_reassignments(targets)),
+            "no partition was reassigned",
         )
-        if response.error_code:
-            error = ErrorCode(response.error_code)
-            raise UsageError(
-                "no partition was reassigned",
-                response.error_message or error.name,
-                f"kcluster status -c {self.cluster}",
-            )
-        return [
-            Refusal(
-                topic.name,
-                part.partition_index,
-                ErrorCode(part.error_code).name,
-                part.error_message or "",
-            )
-            for topic in response.responses
-            for part in topic.partitions
-            if part.error_code
-        ]
+        return [Refusal(*tp, error.code.name, error.message or "") for tp, error in errors.items()]
 
-    def elect_preferred(self, partitions: Iterable[TopicPartition]) -> None:
-        """Elect the first replica of each partition as its leader.
+    def wait(
+        self,
+        moves: Sequence[Move],
+        timeout_ms: int,
+        is_complete: Callable[[list[ReassignmentProgress]], bool] | None = None,
+    ) -> None:
+        """Wait until all reassignments are complete, remove the throttle, and elect the preferred
+        leaders of the partitions in `moves`.
 
-        Elections that fail are left to the controller, which repeats them regularly.
-        """
-        topics: dict[str, list[int]] = {}
-        for tp in partitions:
-            topics.setdefault(tp.topic, []).append(tp.partition)
-        if topics:
-            wanted = [
-                el.TopicPartitions(topic=name, partitions=ids) for name, ids in topics.items()
-            ]
-            self._request(el.ElectLeadersRequest(topic_partitions=wanted))
-
-    def unregister(self, broker: int) -> tuple[ErrorCode, str]:
-        """Unregister a broker that has been stopped. Returns the error code and its message.
-
-        The controller refuses with INVALID_REQUEST until it knows that the broker has ended, so the
-        request is repeated for a while.
-        """
-        deadline = time.monotonic() + UNREGISTER_S
+        `is_complete` gets the ongoing reassignments, and decides instead when the wait ends. Raises
+        ClusterTimeout after `timeout_ms`, and UsageError when one of `moves` was cancelled."""
+        begun = clock.monotonic()
         while True:
-            response = self._request(ub.UnregisterBrokerRequest(broker_id=broker))
-            error = ErrorCode(response.error_code)
-            if error != ErrorCode.INVALID_REQUEST or time.monotonic() > deadline:
-                return error, response.error_message or ""
-            time.sleep(POLL_S)
+            ongoing = self.progress()
+            if is_complete(ongoing) if is_complete else not ongoing and self._are_applied(moves):
+                break
+            elapsed_s = clock.monotonic() - begun
+            self._on_step(Copying(ongoing, elapsed_s))
+            if elapsed_s * 1000 > timeout_ms:
+                raise self._timed_out(ongoing, timeout_ms)
+            clock.sleep(POLL_S)
+        self.unthrottle()
+        if moves:
+            # Elections that fail are left to the controller, which repeats them regularly.
+            partitions = [move.tp for move in moves]
+            self._request(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
+        self._on_step(Completed(clock.monotonic() - begun))
+
+    def _are_applied(self, moves: Sequence[Move]) -> bool:
+        """Return whether no move is in progress any more. Raises UsageError when a partition has
+        other replicas than its move has asked for."""
+
+        def check() -> bool:
+            image = self._connections.image()
+            states = [(move, state) for move in moves if (state := image.partition(move.tp))]
+            for move, state in states:
+                if set(state.target) != set(move.target):
+                    raise UsageError(
+                        f"{move.tp} has the replicas {state.target}, not {move.target}",
+                        "another program has cancelled or replaced its reassignment",
+                        f"kcluster why {move.tp} -c {self.cluster}",
+                    )
+            return not any(state.adding or state.removing for _, state in states)
+
+        return _retry(check, retry_s=LAG_S)
+
+    def _timed_out(self, ongoing: list[ReassignmentProgress], timeout_ms: int) -> ClusterTimeout:
+        why = "the brokers have not applied the last changes yet"
+        if ongoing:
+            brokers = ", ".join(map(str, ongoing[0].adding or ongoing[0].replicas))
+            why = f"{ongoing[0].tp} waits until these are in sync: {brokers}"
+        count = counted(len(ongoing), "partition")
+        what = f"{count} not yet reassigned after {time_text(timeout_ms)}"
+        return ClusterTimeout(what, why, f"kcluster reassign --wait -c {self.cluster}, or --cancel")
+
+    def unregister(self, broker: int) -> None:
+        """Unregister a broker that has been stopped, unless that has been done already."""
+
+        def call(admin: Admin) -> None:
+            try:
+                admin.unregister_broker(broker)
+            except ApiError as error:
+                if error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
+                    raise
+
+        # The controller refuses with INVALID_REQUEST until it knows that the broker has ended.
+        retriable = TRANSIENT | {ErrorCode.INVALID_REQUEST}
+        self._request(call, f"broker {broker} is stopped, but still registered", retriable)
 
     # --- throttles ------------------------------------------------------------------------
 
-    def throttle(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+    def throttle_ongoing(self, bytes_per_s: int) -> None:
+        """Limit the traffic of the ongoing reassignments. Raises UsageError when there is none."""
+        moves = [progress.move for progress in self.progress()]
+        if not moves:
+            what, why = "there is nothing to throttle", "no partition is being reassigned"
+            raise UsageError(what, why, "kcluster reassign --balance --throttle 10M")
+        self._throttle(moves, bytes_per_s)
+
+    def _throttle(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Limit the traffic of these moves to and from each broker (KIP-73)."""
-        topics = {
-            name: dict(zip(REPLICAS, values, strict=True))
-            for name, values in throttled(moves).items()
-        }
-        self._configure(topics, dict.fromkeys(RATES, str(bytes_per_s)))
+        for topic, replicas in throttled(moves).items():
+            self._configure(topic, dict(zip(REPLICAS, replicas, strict=True)))
+        self._configure("", dict.fromkeys(RATES, str(bytes_per_s)))
 
     def unthrottle(self) -> bool:
         """Remove all throttles of reassignments. Returns whether any was set."""
-        topics, rates = self._throttles()
-        if topics or rates:
-            self._configure(topics, rates)
-        return bool(topics or rates)
+        throttles = self.throttles()
+        for topic, names in throttles.items():
+            self._configure(topic, {}, names)
+        return bool(throttles)
 
-    def is_throttled(self) -> bool:
-        """Whether a throttle is set that `unthrottle` would remove."""
-        return any(self._throttles())
-
-    def _throttles(self) -> tuple[dict[str, dict[str, Any]], dict[str, Any]]:
-        """The throttle configs that are set: those of each topic, and those of all brokers.
-
-        Their values are None, so that `_configure` removes them.
-        """
+    def throttles(self) -> dict[str, list[str]]:
+        """Return the names of the throttle configs that are set for each topic, and under "" those
+        for all brokers."""
         image = self.image()
-        topics = {
-            name: {key: None for key in REPLICAS if key in image.overrides(TOPIC_RESOURCE, name)}
-            for name in image.topics
+        configs = {topic: image.overrides(TOPIC_RESOURCE, topic) for topic in image.topics}
+        configs[""] = image.overrides(BROKER_RESOURCE, "")
+        return {
+            topic: names
+            for topic, overrides in configs.items()
+            if (names := [name for name in RATES + REPLICAS if name in overrides])
         }
-        rates = {key: None for key in RATES if key in image.overrides(BROKER_RESOURCE, "")}
-        return {name: keys for name, keys in topics.items() if keys}, rates
 
-    def _configure(self, topics: dict[str, dict[str, Any]], brokers: dict[str, Any]) -> None:
-        """Set configs of topics, and configs that apply to all brokers. None removes a config."""
-        wanted = [(TOPIC_RESOURCE, name, pairs) for name, pairs in topics.items()]
-        if brokers:
-            wanted.append((BROKER_RESOURCE, "", brokers))
-        response = self._request(
-            ic.IncrementalAlterConfigsRequest(
-                resources=[
-                    ic.AlterConfigsResource(
-                        resource_type=resource,
-                        resource_name=name,
-                        configs=[
-                            ic.AlterableConfig(
-                                name=key,
-                                config_operation=_DELETE if value is None else _SET,
-                                value=value,
-                            )
-                            for key, value in pairs.items()
-                        ],
-                    )
-                    for resource, name, pairs in wanted
-                ]
-            )
-        )
-        for result in response.responses:
-            if result.error_code:
-                raise UsageError(
-                    f"the throttle of {result.resource_name or 'the brokers'} was not changed",
-                    result.error_message or ErrorCode(result.error_code).name,
-                    f"kcluster status -c {self.cluster}",
-                )
-
-    # --- progress -------------------------------------------------------------------------
-
-    def progress(self) -> list[Progress]:
-        """The progress of all partitions that are being reassigned."""
-        return progress_of(self.snapshot())
+    def _configure(self, topic: str, changes: dict[str, str], removed: Sequence[str] = ()) -> None:
+        """Set and remove configs of a topic, or with "" those that apply to all brokers."""
+        kind = "topic" if topic else "broker"
+        failure = f"the throttle of {topic or 'the brokers'} was not changed"
+        self._request(lambda admin: admin.alter_configs(topic, changes, removed, kind), failure)
 
 
-def _has_timed_out(response: Any) -> bool:
-    """Whether the broker got no answer from the coordinator, which may have been killed."""
-    answers = [response, *getattr(response, "responses", [])]
-    return any(getattr(each, "error_code", 0) == ErrorCode.REQUEST_TIMED_OUT for each in answers)
-
-
-def _retried(ask: Callable[[], T]) -> T:
-    """The result of `ask`, which is repeated for RETRY_S while it raises UsageError."""
-    deadline = time.monotonic() + RETRY_S
+def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: float = RETRY_S) -> T:
+    """Return the result of `call`. It is repeated for `retry_s` while it raises UsageError, or an
+    ApiError with one of the `retriable` codes."""
+    deadline = clock.monotonic() + retry_s
     while True:
         try:
-            return ask()
-        except UsageError:
-            if time.monotonic() > deadline:
+            return call()
+        except (UsageError, ApiError) as error:
+            is_final = isinstance(error, ApiError) and error.code not in retriable
+            if is_final or clock.monotonic() > deadline:
                 raise
-        time.sleep(POLL_S)
+        clock.sleep(POLL_S)
 
 
-def progress_of(found: ClusterSnapshot) -> list[Progress]:
-    ongoing = []
-    for partition in found.partitions:
-        if not partition.is_reassigning:
-            continue
-        sizes = {replica.broker: replica.size or 0 for replica in partition.replicas}
-        whole = max((sizes[id] for id in partition.isr), default=0)
-        done = [
-            whole if id in partition.isr else min(sizes.get(id, 0), whole)
-            for id in partition.adding
-        ]
-        ongoing.append(
-            Progress(
-                partition.topic,
-                partition.partition,
-                [replica.broker for replica in partition.replicas],
-                partition.adding,
-                partition.removing,
-                sum(done),
-                whole * len(partition.adding),
-            )
-        )
-    return ongoing
+def _check_refusals(refusals: Sequence[Refusal], requested: int) -> None:
+    if refusals:
+        first = refusals[0]
+        what = f"{len(refusals)} of {counted(requested, 'partition')} refused"
+        why = f"{first.topic}-{first.partition}: {first.message or first.error}"
+        raise UsageError(what, why, "kcluster reassign --status")
+
+
+def _progress_of(status: PartitionStatus) -> ReassignmentProgress:
+    sizes = {replica.broker: replica.size or 0 for replica in status.replicas}
+    whole = max((sizes[id] for id in status.isr), default=0)
+    copied = sum(
+        whole if id in status.isr else min(sizes.get(id, 0), whole) for id in status.adding
+    )
+    replicas = list(sizes), status.adding, status.removing
+    return ReassignmentProgress(
+        status.topic, status.partition, *replicas, copied, whole * len(status.adding)
+    )

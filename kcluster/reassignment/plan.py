@@ -17,12 +17,16 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from kcluster.cluster.roles import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import TopicPartition, counted
 
 Assignments = Mapping[TopicPartition, Sequence[int]]
 """Replicas by partition, the preferred leader first."""
+
+Sizes = Mapping[TopicPartition, int]
+"""The size of each partition in bytes."""
 
 
 class Move(msgspec.Struct, frozen=True):
@@ -32,6 +36,8 @@ class Move(msgspec.Struct, frozen=True):
     partition: int
     before: list[int]
     target: list[int]
+    size_bytes: int = 0
+    """The size of the partition when the move was planned."""
 
     @property
     def tp(self) -> TopicPartition:
@@ -41,20 +47,21 @@ class Move(msgspec.Struct, frozen=True):
     def adding(self) -> list[int]:
         return [id for id in self.target if id not in self.before]
 
+    @property
+    def copy_bytes(self) -> int:
+        """How much the new replicas have to copy together."""
+        return self.size_bytes * len(self.adding)
+
 
 def assignments(image: ClusterImage) -> dict[TopicPartition, list[int]]:
     """The replicas of all partitions. For one that is being reassigned, its new replicas."""
-    return {
-        TopicPartition(name, index): state.target
-        for name, topic in sorted(image.topics.items())
-        for index, state in sorted(topic.partitions.items())
-    }
+    return {tp: state.target for tp, state in partition_states(image).items()}
 
 
-def moves(before: Assignments, after: Assignments) -> list[Move]:
+def moves(before: Assignments, after: Assignments, sizes: Sizes | None = None) -> list[Move]:
     """The partitions whose replicas, or their order, differ between `before` and `after`."""
     return [
-        Move(*tp, list(before[tp]), list(target))
+        Move(*tp, list(before[tp]), list(target), (sizes or {}).get(tp, 0))
         for tp, target in sorted(after.items())
         if list(before[tp]) != list(target)
     ]
@@ -104,7 +111,7 @@ def to_brokers(
 
 
 def balance(
-    all: Assignments, brokers: Collection[int], sizes: Mapping[TopicPartition, int]
+    all: Assignments, brokers: Collection[int], sizes: Sizes
 ) -> dict[TopicPartition, list[int]]:
     """New replicas that are distributed evenly over `brokers`, and so are the preferred leaders.
 
@@ -119,9 +126,7 @@ def balance(
 
 
 def _balance_replicas(
-    wanted: Mapping[TopicPartition, list[int]],
-    brokers: Collection[int],
-    sizes: Mapping[TopicPartition, int],
+    wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int], sizes: Sizes
 ) -> None:
     """Move replicas from the broker with the most to the one with the fewest, until their numbers
     differ by at most one. So no broker both gives and takes replicas."""
@@ -147,7 +152,7 @@ def _movable(
     source: int,
     target: int,
     of_topic: Counter[tuple[str, int]],
-    sizes: Mapping[TopicPartition, int],
+    sizes: Sizes,
 ) -> Iterator[TopicPartition]:
     """Yields the best partition to move from `source` to `target`, each time for the current
     `wanted` and `of_topic`. That is the smallest one of the topics that are most uneven between the
@@ -228,31 +233,29 @@ def from_json(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
     try:
         file = msgspec.json.decode(text, type=_File)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise InvalidInput(
-            f"{name} is not a valid reassignment file", str(error), _EXAMPLE
-        ) from None
+        what = f"{name} is not a valid reassignment file"
+        raise InvalidInput(what, str(error), _EXAMPLE) from None
     wanted: dict[TopicPartition, list[int]] = {}
-    for each in file.partitions:
-        tp = TopicPartition(each.topic, each.partition)
+    for entry in file.partitions:
+        tp = TopicPartition(entry.topic, entry.partition)
         if tp in wanted:
-            raise InvalidInput(
-                f"{name} contains {tp} twice", "each partition may occur once", _EXAMPLE
-            )
-        wanted[tp] = each.replicas
+            what = f"{name} contains {tp} twice"
+            raise InvalidInput(what, "each partition may occur once", _EXAMPLE)
+        wanted[tp] = entry.replicas
     return wanted
 
 
 _EXAMPLE = '{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}'
 
 
-def throttled(found: Iterable[Move]) -> dict[str, tuple[str, str]]:
+def throttled(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
     """For each topic, its `leader.` and `follower.replication.throttled.replicas` (KIP-73).
 
     The first has the previous replicas, which may lead and send; the second has the new replicas.
     """
     leaders: dict[str, list[str]] = {}
     followers: dict[str, list[str]] = {}
-    for move in found:
+    for move in plan:
         leaders.setdefault(move.topic, []).extend(f"{move.partition}:{id}" for id in move.before)
         followers.setdefault(move.topic, []).extend(f"{move.partition}:{id}" for id in move.adding)
     return {name: (",".join(leaders[name]), ",".join(followers[name])) for name in leaders}

@@ -1,53 +1,77 @@
-"""Requests of a reassignment are repeated when the coordinator is killed meanwhile."""
+"""Requests of a reassignment are repeated when the controller is killed meanwhile."""
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from kcluster.errors import ErrorCode
-from kcluster.reassignment import carry_out as reassigning
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.metadata.records import PartitionChanged, TopicCreated
+from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.reassignment import carry_out
 from kcluster.reassignment.carry_out import Reassigner
-from kcluster.wire.messages.incremental_alter_configs import (
-    AlterConfigsResourceResponse,
-    IncrementalAlterConfigsResponse,
-)
-from kcluster.wire.messages.unregister_broker import UnregisterBrokerResponse
+from kcluster.reassignment.plan import Move
 
-TIMED_OUT = ErrorCode.REQUEST_TIMED_OUT
+MOVE = Move("orders", 0, [1], [2])
 
 
 @pytest.fixture
-def answers(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
-    """The responses that brokers will send, in order."""
-    responses: list[Any] = []
-    broker = SimpleNamespace(request=lambda message, timeout_ms: responses.pop(0))
-    monkeypatch.setattr(reassigning, "any_broker", lambda *_: broker)
-    return responses
+def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
+    """The error codes with which the next calls of Admin end, in order."""
+    codes: list[ErrorCode] = []
+
+    def respond(*_: object) -> dict[Any, Any]:
+        if code := codes.pop(0):
+            raise ApiError(code)
+        return {}
+
+    admin = SimpleNamespace(unregister_broker=respond, alter_configs=respond, do=respond)
+    monkeypatch.setattr(carry_out, "Admin", lambda *_, **__: nullcontext(admin))
+    monkeypatch.setattr(carry_out, "over_bus", lambda control: None)
+    monkeypatch.setattr(carry_out, "POLL_S", 0)
+    return codes
 
 
 @pytest.fixture
-def work() -> Reassigner:
-    control: Any = SimpleNamespace(states=list)
-    servers: Any = None
-    return Reassigner(control, servers, "dev")
+def reassigner() -> Reassigner:
+    """Its cluster has one partition, whose only replica is on broker 1."""
+    image = ClusterImage()
+    image.replay(TopicCreated("orders", b"id"))
+    image.replay(PartitionChanged(b"id", 0, [1], [1], 1, 0, 0))
+    connections: Any = SimpleNamespace(control=SimpleNamespace(name="dev"), image=lambda: image)
+    return Reassigner(connections)
 
 
+@pytest.mark.parametrize("last", [ErrorCode.NONE, ErrorCode.BROKER_ID_NOT_REGISTERED])
 def test_unregistering_a_broker_is_repeated_after_a_timeout(
-    work: Reassigner, answers: list[Any]
+    reassigner: Reassigner, codes: list[ErrorCode], last: ErrorCode
 ) -> None:
-    answers += [UnregisterBrokerResponse(error_code=TIMED_OUT), UnregisterBrokerResponse()]
-    assert work.unregister(3) == (ErrorCode.NONE, "")
-    assert not answers
+    codes += [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.INVALID_REQUEST, last]
+    reassigner.unregister(3)
+    assert not codes
 
 
 def test_setting_a_throttle_is_repeated_after_a_timeout(
-    work: Reassigner, answers: list[Any]
+    reassigner: Reassigner, codes: list[ErrorCode]
 ) -> None:
-    for code in (TIMED_OUT, ErrorCode.NONE):
-        result = AlterConfigsResourceResponse(error_code=code)
-        answers.append(IncrementalAlterConfigsResponse(responses=[result]))
-    work.throttle([], 1000)
-    assert not answers
+    codes += [ErrorCode.REQUEST_TIMED_OUT, *[ErrorCode.NONE] * 3]
+    reassigner.start([MOVE], 1000, is_dry_run=False)
+    assert not codes
+
+
+def test_a_refused_throttle_is_not_repeated(reassigner: Reassigner, codes: list[ErrorCode]) -> None:
+    codes += [ErrorCode.INVALID_CONFIG]
+    with pytest.raises(UsageError, match="the throttle of orders was not changed"):
+        reassigner.start([MOVE], 1000, is_dry_run=False)
+
+
+def test_a_move_that_was_cancelled_does_not_count_as_complete(
+    reassigner: Reassigner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(carry_out, "LAG_S", 0)
+    monkeypatch.setattr(reassigner, "progress", list)
+    with pytest.raises(UsageError, match=r"orders-0 has the replicas \[1\], not \[2\]"):
+        reassigner.wait([MOVE], 1000)

@@ -3,7 +3,7 @@
 An operation reports its progress to a callback, returns a result, and prints nothing. It raises a
 UsageError when it misses its goal.
 
-    restart    restarts one broker after another
-    reassign   chooses the moves of a reassignment, or cancels one
-    brokers    removes a broker after moving its replicas
+    restart         restarts one broker after another
+    reassign        chooses the moves of a reassignment
+    remove_broker   removes a broker after moving its replicas
 """

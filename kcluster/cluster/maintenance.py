@@ -1,0 +1,135 @@
+"""The methods of `Cluster` that restart, add and remove brokers, and that move replicas."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from kcluster.client.arguments import checked
+from kcluster.cluster.operations.reassign import choose_moves, partitions_named
+from kcluster.cluster.operations.remove_broker import remove_broker
+from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
+from kcluster.cluster.roles import PartitionName
+from kcluster.cluster.running import RunningCluster
+from kcluster.cluster.waiting import WAIT_S
+from kcluster.errors import ArgumentError
+from kcluster.model import TopicPartition
+from kcluster.reassignment.carry_out import Reassigner, ReassignmentProgress
+from kcluster.reassignment.plan import Move
+from kcluster.wire import control as c
+
+REASSIGN_S: Final = 600.0
+
+
+class MaintenanceMethods(RunningCluster):
+    """Clients can continue during each of these methods. Timeouts are in seconds, and a throttle is
+    in bytes per second to and from each broker."""
+
+    @checked
+    def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
+        """Restart these brokers, or all, one after another. Each is back in sync before the next
+        one stops. Returns how long the stop, the start and getting in sync took for each broker.
+
+        Raises Unhealthy when a broker is not running at the beginning, and TimedOut when a step
+        takes longer than `timeout`."""
+        return rolling_restart(self._connections, brokers, int(timeout * 1000), lambda step: None)
+
+    @checked
+    def add_broker(self, *, rack: str | None = None, timeout: float = WAIT_S) -> int:
+        """Add a broker, and return its id when it serves requests. By default, it joins the rack
+        with the fewest brokers. It has no replicas until `reassign` or a new topic gives it some.
+
+        Raises UsageError when the broker does not start."""
+        [id] = self._control.command(c.AddBroker(int(timeout * 1000), rack)).ids
+        self._read_addresses()
+        return id
+
+    @checked
+    def remove_broker(
+        self,
+        broker: int,
+        *,
+        throttle: int | None = None,
+        dry_run: bool = False,
+        timeout: float = REASSIGN_S,
+    ) -> list[Move]:
+        """Move the replicas of a broker to other brokers, then stop it and delete its data. Returns
+        the moves; with `dry_run`, nothing is changed.
+
+        Raises NotFound for an unknown id, UsageError when too few other brokers run, and
+        ClusterTimeout when the moves take longer than `timeout`. A second call continues."""
+        timeout_ms = int(timeout * 1000)
+        moves = remove_broker(self._reassigner, broker, throttle, timeout_ms, is_dry_run=dry_run)
+        self._read_addresses()
+        return moves
+
+    @checked
+    def reassign(
+        self,
+        *partitions: PartitionName,
+        to: Sequence[int] = (),
+        from_brokers: Sequence[int] = (),
+        replicas: int | None = None,
+        balance: bool = False,
+        assignment: Mapping[TopicPartition, list[int]] | None = None,
+        throttle: int | None = None,
+        dry_run: bool = False,
+        wait: bool = True,
+        timeout: float = REASSIGN_S,
+    ) -> list[Move]:
+        """Move replicas of these topics and partitions, or of all, and return the moves.
+
+        The replicas move `to` some brokers or away `from_brokers`, and `replicas` changes their
+        number. Instead, `balance` distributes them evenly, or `assignment` has the brokers of each
+        partition. With `dry_run`, nothing is changed. With `wait`, the method returns when all
+        reassignments are complete and the throttle is removed.
+
+        Raises NotFound for an unknown name or id, ClusterTimeout after `timeout`, and UsageError
+        when a move is impossible, is refused, or is cancelled meanwhile."""
+        has_brokers = bool(to or from_brokers) or replicas is not None
+        if has_brokers + balance + (assignment is not None) != 1:
+            raise ArgumentError(
+                "reassign needs one of to/from_brokers/replicas, balance, assignment"
+            )
+        if replicas is not None and replicas < 1:
+            raise ArgumentError(f"a partition needs at least 1 replica, not {replicas}")
+        reassigner = self._reassigner
+        moves = choose_moves(
+            reassigner, partitions, to, from_brokers, replicas, assignment=assignment
+        )
+        reassigner.start(moves, throttle, is_dry_run=dry_run)
+        if wait and not dry_run:
+            reassigner.wait(moves, int(timeout * 1000))
+        return moves
+
+    def reassignments(self) -> list[ReassignmentProgress]:
+        """Return the reassignments that are in progress, with the bytes that they have copied."""
+        return self._reassigner.progress()
+
+    @checked
+    def wait_for_reassignments(self, timeout: float = REASSIGN_S) -> None:
+        """Wait until no reassignment is in progress, and remove the throttle. Raises ClusterTimeout
+        after `timeout`."""
+        self._reassigner.wait([], int(timeout * 1000))
+
+    @checked
+    def cancel_reassignments(self, *partitions: PartitionName) -> list[TopicPartition]:
+        """Cancel the reassignments of these topics and partitions, or of all, and return the
+        partitions that had one. They keep their previous replicas.
+
+        Raises NotFound for an unknown name, and UsageError when the cluster refuses to cancel."""
+        reassigner = self._reassigner
+        return reassigner.cancel(partitions_named(partitions, reassigner.image(), self.name))
+
+    @checked
+    def throttle_reassignments(self, throttle: int | None) -> None:
+        """Change the throttle of the reassignments that are in progress; None removes it. Raises
+        UsageError when there is no reassignment to throttle."""
+        if throttle:
+            self._reassigner.throttle_ongoing(throttle)
+        else:
+            self._reassigner.unthrottle()
+
+    @property
+    def _reassigner(self) -> Reassigner:
+        return Reassigner(self._connections)

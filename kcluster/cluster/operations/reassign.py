@@ -1,0 +1,77 @@
+"""Chooses the moves of a reassignment from the partitions and brokers that a user has named."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+
+from kcluster.cluster.roles import PartitionName
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.errors import NotFound
+from kcluster.model import TopicPartition
+from kcluster.reassignment import plan
+from kcluster.reassignment.carry_out import Reassigner
+from kcluster.reassignment.plan import Assignments, Move
+
+
+def choose_moves(
+    reassigner: Reassigner,
+    names: Sequence[PartitionName],
+    to: Sequence[int],
+    from_brokers: Sequence[int],
+    replicas: int | None,
+    *,
+    assignment: Assignments | None,
+) -> list[Move]:
+    """Return the moves for the topics and partitions with these names, or for all.
+
+    The partitions get the replicas of `assignment`, or else those that `to`, `from_brokers` and
+    `replicas` ask for. Without any of these, the replicas are balanced. Raises NotFound for a name
+    or an id that the cluster does not have, and TooFewBrokers."""
+    image, sizes, cluster = reassigner.image(), reassigner.sizes(), reassigner.cluster
+    current, partitions = plan.assignments(image), partitions_named(names, image, cluster)
+    if assignment is not None:
+        partitions_named(list(assignment), image, cluster)
+        targets = {tp: assignment[tp] for tp in partitions if tp in assignment}
+        return plan.moves(current, targets, sizes)
+    if not (to or from_brokers or replicas):
+        chosen = {tp: current[tp] for tp in partitions}
+        return plan.moves(current, plan.balance(chosen, usable_brokers(image), sizes), sizes)
+    check_brokers([*to, *from_brokers], image.brokers, cluster)
+    if from_brokers:
+        partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
+    brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
+    return plan.moves(current, plan.to_brokers(current, partitions, brokers, replicas), sizes)
+
+
+def usable_brokers(image: ClusterImage) -> list[int]:
+    """Return the ids of the brokers that can take new replicas."""
+    return [broker.id for broker in image.alive() if not broker.is_shutting_down]
+
+
+def partitions_named(
+    names: Sequence[PartitionName], image: ClusterImage, cluster: str
+) -> list[TopicPartition]:
+    """Return the partitions that these names stand for; without names, all. The name of a topic
+    stands for all its partitions. Raises NotFound."""
+    partitions: list[TopicPartition] = []
+    for name in names or sorted(image.topics):
+        text = name if isinstance(name, str) else str(TopicPartition(*name))
+        topic, _, index = text.rpartition("-")
+        if name in image.topics:
+            partitions += [TopicPartition(text, i) for i in sorted(image.topics[text].partitions)]
+        elif index.isdecimal() and image.partition(tp := TopicPartition(topic, int(index))):
+            partitions.append(tp)
+        else:
+            why = f"topics of cluster {cluster}: {', '.join(sorted(image.topics)[:10]) or 'none'}"
+            hint = f"kcluster topic ls -c {cluster}"
+            raise NotFound(f"there is no topic or partition {text}", why, hint)
+    return list(dict.fromkeys(partitions))
+
+
+def check_brokers(ids: Iterable[int], brokers: Collection[int], cluster: str) -> None:
+    """Raise NotFound unless each of `ids` is one of the cluster's `brokers`."""
+    for id in ids:
+        if id not in brokers:
+            why = f"its brokers are {', '.join(map(str, sorted(brokers)))}"
+            hint = f"kcluster status -c {cluster}"
+            raise NotFound(f"no broker {id} in cluster {cluster}", why, hint)

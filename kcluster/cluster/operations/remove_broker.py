@@ -1,0 +1,79 @@
+"""Removes a broker from a cluster without losing a replica.
+
+    reassign its replicas --> wait --> stop it and remove it from the cluster --> unregister it
+
+Each step does only what is still to be done, so a second call continues after an interruption.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from kcluster.cluster.operations.reassign import check_brokers, usable_brokers
+from kcluster.errors import UsageError
+from kcluster.model import counted
+from kcluster.reassignment import plan
+from kcluster.reassignment.carry_out import Reassigner, ReassignmentProgress
+from kcluster.reassignment.plan import Move
+from kcluster.wire import control as c
+
+REMOVE_MS: Final = 70_000
+"""Longest time for the supervisor to check with the controller that the broker has no replicas,
+and to stop it."""
+
+
+def remove_broker(
+    reassigner: Reassigner,
+    broker: int,
+    bytes_per_s: int | None,
+    timeout_ms: int,
+    *,
+    is_dry_run: bool,
+) -> list[Move]:
+    """Move the replicas of the broker to other brokers with this throttle, and remove the broker.
+
+    Returns the moves. Raises NotFound for an unknown id, UsageError when too few other brokers run,
+    and ClusterTimeout when the replicas are not moved within `timeout_ms`."""
+    supervised = {process.id for process in reassigner.control.states() if process.id >= 0}
+    check_brokers([broker], supervised | reassigner.image().brokers.keys(), reassigner.cluster)
+    moves = _moves_away(reassigner, broker)
+    reassigner.start(moves, bytes_per_s, is_dry_run=is_dry_run)
+    if not is_dry_run:
+        reassigner.wait(moves, timeout_ms, partial(_is_empty, reassigner, broker))
+        if broker in supervised:
+            reassigner.control.command(c.RemoveBroker([broker]), REMOVE_MS)
+        reassigner.unregister(broker)
+    return moves
+
+
+def _moves_away(reassigner: Reassigner, broker: int) -> list[Move]:
+    """Return the moves that leave `broker` without replicas, besides those that are in progress."""
+    image, cluster = reassigner.image(), reassigner.cluster
+    current = plan.assignments(image)
+    others = [id for id in usable_brokers(image) if id != broker]
+    held = [tp for tp, ids in current.items() if broker in ids]
+    if not held:
+        return []
+    tp = max(held, key=lambda tp: len(current[tp]))
+    if len(current[tp]) > len(others):
+        raise UsageError(
+            f"broker {broker} cannot be removed: {tp} has {counted(len(current[tp]), 'replica')}",
+            f"{counted(len(others), 'other broker')} of cluster {cluster} can take them, and a"
+            " broker holds at most one replica of a partition",
+            f"kcluster add-broker -c {cluster},"
+            f" or kcluster reassign {tp.topic} --replicas {len(others)} -c {cluster}"
+            if others
+            else f"kcluster start-broker --all -c {cluster}",
+        )
+    return plan.moves(current, plan.to_brokers(current, held, others), reassigner.sizes())
+
+
+def _is_empty(reassigner: Reassigner, broker: int, ongoing: list[ReassignmentProgress]) -> bool:
+    """Return whether the broker has no replicas any more.
+
+    The broker may have been given replicas of partitions that were created meanwhile. This function
+    starts to move them."""
+    if moves := _moves_away(reassigner, broker):
+        reassigner.alter({move.tp: move.target for move in moves})
+    return not moves and not any(broker in progress.replicas for progress in ongoing)

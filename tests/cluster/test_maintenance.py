@@ -1,0 +1,101 @@
+"""A program attaches to a cluster, moves replicas, and restarts, adds and removes brokers."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kcluster import AsyncCluster, Cluster
+from kcluster.cluster import ClusterTimeout
+from kcluster.errors import ArgumentError, NotFound, NotRunning, Unhealthy, UsageError
+
+pytestmark = pytest.mark.live
+
+
+def test_an_attached_program_neither_ends_nor_resets_the_cluster(cluster: Cluster) -> None:
+    cluster.topic("orders").send("book")
+    with Cluster.attach(cluster.name) as attached:
+        assert (attached.bootstrap, attached.port) == (cluster.bootstrap, cluster.port)
+        attached.topic("orders").send("pen")
+        with pytest.raises(UsageError, match="reset would delete all topics"):
+            attached.reset()
+    assert len(cluster.topic("orders").records(count=2)) == 2
+
+    async def reset() -> None:
+        async with AsyncCluster.attach(cluster.name, allow_reset=True) as attached:
+            assert await attached.reassignments() == []
+            await attached.reset()
+
+    asyncio.run(reset())
+    assert not cluster.image().topics
+    with pytest.raises(NotRunning, match="there is no cluster nowhere"):
+        Cluster.attach("nowhere")
+
+
+def test_replicas_move_with_their_records(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", replicas=1)
+    orders.send("book")
+    [old] = orders.isr
+    [move] = cluster.reassign("orders", from_brokers=[old], dry_run=True)
+    assert (move.before, orders.isr) == ([old], [old]) and move.copy_bytes > 0
+    assert cluster.reassign(("orders", 0), from_brokers=[old], throttle=10**6) == [move]
+    assert orders.isr == move.target
+    assert not cluster.image().configs, "the throttle is removed"
+    cluster.reassign(assignment={("orders", 0): [3, 1]})
+    assert (orders.partition(0).replicas, orders.leader) == ([3, 1], 3)
+    assert [record.value for record in orders.records(count=1)] == [b"book"]
+
+
+def test_a_move_to_a_broker_that_is_down_times_out_and_is_cancelled(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", replicas=1)
+    [old] = orders.isr
+    paused = cluster.pause(1 if old != 1 else 2)
+    with pytest.raises(ClusterTimeout, match="1 partition not yet reassigned"):
+        cluster.reassign("orders", to=[paused], timeout=0)
+    assert [progress.adding for progress in cluster.reassignments()] == [[paused]]
+    cluster.throttle_reassignments(1000)
+    assert cluster.image().configs
+    with pytest.raises(ClusterTimeout):
+        cluster.wait_for_reassignments(timeout=0)
+    with pytest.raises(Unhealthy, match=f"broker {paused} is paused"):
+        cluster.rolling_restart()
+    assert cluster.cancel_reassignments() == [("orders", 0)]
+    assert orders.partition(0).replicas == [old]
+    assert not cluster.image().configs
+
+
+def test_what_cannot_be_moved_raises(cluster: Cluster) -> None:
+    cluster.topic("orders", replicas=3)
+    cases: list[tuple[dict[str, Any], type[Exception], str]] = [
+        ({}, ArgumentError, "reassign needs one of"),
+        ({"to": [1], "balance": True}, ArgumentError, "reassign needs one of"),
+        ({"replicas": 0}, ArgumentError, "at least 1 replica"),
+        ({"to": [1, 2, 9]}, NotFound, "no broker 9"),
+        ({"to": [1, 1, 2]}, UsageError, "cannot have 3 replicas on 2 brokers"),
+        ({"assignment": {("orders", 5): [1]}}, NotFound, "no topic or partition orders-5"),
+        ({"assignment": {("orders", 0): [9]}}, UsageError, "1 of 1 partition refused"),
+    ]
+    for arguments, kind, text in cases:
+        with pytest.raises(kind, match=text):
+            cluster.reassign(**arguments)
+    with pytest.raises(UsageError, match="broker 3 cannot be removed"):
+        cluster.remove_broker(3)
+
+
+def test_a_broker_is_replaced_and_restarted(live_home: object, tmp_path: Path) -> None:
+    with Cluster(1, directory=tmp_path / "kept") as cluster:
+        orders = cluster.topic("orders")
+        orders.send("book")
+        assert cluster.add_broker() == 2
+        assert len(cluster.bootstrap.split(",")) == 2
+        assert [move.target for move in cluster.remove_broker(1)] == [[2]]
+        assert cluster.bootstrap == f"{cluster.host}:{cluster.port}"
+        assert list(cluster.image().brokers) == [2]
+        assert [broker.id for broker in cluster.rolling_restart()] == [2]
+        assert cluster.status().brokers[0].starts == 2
+        assert [record.value for record in orders.records(count=1)] == [b"book"]
+    with pytest.raises(NotRunning, match=cluster.name):
+        Cluster.attach(cluster.name)
