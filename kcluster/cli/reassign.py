@@ -125,7 +125,6 @@ def reassign(
 @contextmanager
 def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
     """Connect a Reassigner that prints its steps."""
-    from kcluster.cli import waiting
     from kcluster.cluster.process_connections import ProcessConnections
     from kcluster.reassignment.carry_out import Cancelled, Completed, Copying, Planned, Reassigner
 
@@ -142,7 +141,7 @@ def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
             case Cancelled():
                 _print_cancelled(step, output_format)
 
-    with waiting.shown(), ProcessConnections.to(cluster) as connections, closing(_Bar()) as bar:
+    with ProcessConnections.to(cluster) as connections, closing(_Bar()) as bar:
         yield Reassigner(connections, print_step)
 
 

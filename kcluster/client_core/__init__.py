@@ -29,6 +29,7 @@ time, sends their requests and gives them the responses.
                     acquired records in a response
     admin           runs the operations of `operations`, `group_operations`,
                     `transaction_operations`, `replica_operations` and `security_operations`;
+                    `transaction_operations`, `replica_operations` and `throttle_operations`;
                     see also `results`. `share_operations` has the
                     requests that only share groups need, and `group_types` those that describe
                     each type of group. `side_by_side` runs several operations at once

@@ -6,16 +6,21 @@ that moment, and is repeated when it fails.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
 
 from kcluster import clock
-from kcluster.client.admin import Admin
-from kcluster.client.connect import over_bus
+from kcluster.client_core.admin import Operation
 from kcluster.client_core.exchange import TRANSIENT
-from kcluster.client_core.replica_operations import try_alter_partition_reassignments
+from kcluster.client_core.operations import elect_leaders
+from kcluster.client_core.replica_operations import (
+    try_alter_partition_reassignments,
+    unregister_broker,
+)
+from kcluster.client_core.throttle_operations import alter_throttles
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -116,14 +121,16 @@ class Reassigner:
         self.cluster = self.control.name
 
     def _request(
-        self, call: Callable[[Admin], T], failure: str, retriable: Collection[int] = TRANSIENT
+        self, operation: Callable[[], Operation[T]], failure: str, retriable: Set[int] = TRANSIENT
     ) -> T:
-        """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
-        with the text `failure` when the cluster refuses it."""
+        """Run an operation that does no harm when it is repeated, and return its result. Raises
+        UsageError with the text `failure` when the cluster refuses it."""
+        from kcluster.client.admin import Admin  # noqa: PLC0415 - reading the state needs no client
+        from kcluster.client.connect import over_bus  # noqa: PLC0415
 
         def attempt() -> T:
             with Admin(over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
-                return call(admin)
+                return admin.do(operation())
 
         try:
             return _retry(attempt, retriable)
@@ -181,10 +188,8 @@ class Reassigner:
 
     def alter(self, targets: Mapping[TopicPartition, list[int] | None]) -> list[Refusal]:
         """Request these replicas, or with None the end of a reassignment. Returns the refusals."""
-        errors = self._request(
-            lambda admin: admin.do(try_alter_partition_reassignments(targets)),
-            "no partition was reassigned",
-        )
+        operation = partial(try_alter_partition_reassignments, targets)
+        errors = self._request(operation, "no partition was reassigned")
         return [Refusal(*tp, error.code.name, error.message or "") for tp, error in errors.items()]
 
     def wait(
@@ -211,8 +216,9 @@ class Reassigner:
         self.unthrottle()
         if moves:
             # Elections that fail are left to the controller, which repeats them regularly.
-            partitions = [move.tp for move in moves]
-            self._request(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
+            self._request(
+                partial(elect_leaders, [move.tp for move in moves]), "the election failed"
+            )
         self._on_step(Completed(clock.monotonic() - begun))
 
     def _are_applied(self, moves: Sequence[Move]) -> bool:
@@ -245,16 +251,16 @@ class Reassigner:
     def unregister(self, broker: int) -> None:
         """Unregister a broker that has been stopped, unless that has been done already."""
 
-        def call(admin: Admin) -> None:
+        def operation() -> Operation[None]:
             try:
-                admin.unregister_broker(broker)
+                yield from unregister_broker(broker)
             except ApiError as error:
                 if error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
                     raise
 
         # The controller refuses with INVALID_REQUEST until it knows that the broker has ended.
         retriable = TRANSIENT | {ErrorCode.INVALID_REQUEST}
-        self._request(call, f"broker {broker} is stopped, but still registered", retriable)
+        self._request(operation, f"broker {broker} is stopped, but still registered", retriable)
 
     # --- throttles ------------------------------------------------------------------------
 
@@ -268,34 +274,30 @@ class Reassigner:
 
     def _throttle(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Limit the traffic of these moves to and from each broker (KIP-73)."""
-        for topic, replicas in throttled(moves).items():
-            self._configure(topic, dict(zip(REPLICAS, replicas, strict=True)))
-        self._configure("", dict.fromkeys(RATES, str(bytes_per_s)))
+        configs = {
+            topic: dict(zip(REPLICAS, replicas, strict=True))
+            for topic, replicas in throttled(moves).items()
+        }
+        configs[""] = dict.fromkeys(RATES, str(bytes_per_s))
+        self._request(partial(alter_throttles, configs), "the throttle was not set")
 
     def unthrottle(self) -> bool:
         """Remove all throttles of reassignments. Returns whether any was set."""
-        throttles = self.throttles()
-        for topic, names in throttles.items():
-            self._configure(topic, {}, names)
-        return bool(throttles)
+        if configs := self.throttles():
+            self._request(partial(alter_throttles, configs), "the throttle was not removed")
+        return bool(configs)
 
-    def throttles(self) -> dict[str, list[str]]:
-        """Return the names of the throttle configs that are set for each topic, and under "" those
-        for all brokers."""
+    def throttles(self) -> dict[str, dict[str, None]]:
+        """Return the throttle configs that are set for each topic, and under "" those for all
+        brokers. Their values are None, so that `alter_throttles` removes them."""
         image = self.image()
         configs = {topic: image.overrides(TOPIC_RESOURCE, topic) for topic in image.topics}
         configs[""] = image.overrides(BROKER_RESOURCE, "")
         return {
-            topic: names
+            topic: dict.fromkeys(names)
             for topic, overrides in configs.items()
             if (names := [name for name in RATES + REPLICAS if name in overrides])
         }
-
-    def _configure(self, topic: str, changes: dict[str, str], removed: Sequence[str] = ()) -> None:
-        """Set and remove configs of a topic, or with "" those that apply to all brokers."""
-        kind = "topic" if topic else "broker"
-        failure = f"the throttle of {topic or 'the brokers'} was not changed"
-        self._request(lambda admin: admin.alter_configs(topic, changes, removed, kind), failure)
 
 
 def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: float = RETRY_S) -> T:

@@ -52,15 +52,15 @@ def test_replicas_move_with_their_records(cluster: Cluster) -> None:
 def test_a_move_to_a_broker_that_is_down_times_out_and_is_cancelled(cluster: Cluster) -> None:
     orders = cluster.topic("orders", replicas=1)
     [old] = orders.isr
-    paused = cluster.pause(1 if old != 1 else 2)
+    dead = cluster.kill(1 if old != 1 else 2)
     with pytest.raises(ClusterTimeout, match="1 partition not yet reassigned"):
-        cluster.reassign("orders", to=[paused], timeout=0)
-    assert [progress.adding for progress in cluster.reassignments()] == [[paused]]
+        cluster.reassign("orders", to=[dead], timeout=0)
+    assert [progress.adding for progress in cluster.reassignments()] == [[dead]]
     cluster.throttle_reassignments(1000)
     assert cluster.image().configs
     with pytest.raises(ClusterTimeout):
         cluster.wait_for_reassignments(timeout=0)
-    with pytest.raises(Unhealthy, match=f"broker {paused} is paused"):
+    with pytest.raises(Unhealthy, match=f"broker {dead} is killed"):
         cluster.rolling_restart()
     assert cluster.cancel_reassignments() == [("orders", 0)]
     assert orders.partition(0).replicas == [old]

@@ -8,29 +8,44 @@ from typing import Any
 
 import pytest
 
+from kcluster.client_core.admin import Operation
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.reassignment import carry_out
 from kcluster.reassignment.carry_out import Reassigner
 from kcluster.reassignment.plan import Move
+from kcluster.wire.apis import api_of
+from kcluster.wire.messages.incremental_alter_configs import (
+    AlterConfigsResourceResponse,
+    IncrementalAlterConfigsResponse,
+)
 
 MOVE = Move("orders", 0, [1], [2])
 
 
 @pytest.fixture
 def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
-    """The error codes with which the next calls of Admin end, in order."""
+    """The error codes of the responses that brokers will send, in order."""
     codes: list[ErrorCode] = []
 
-    def respond(*_: object) -> dict[Any, Any]:
-        if code := codes.pop(0):
-            raise ApiError(code)
-        return {}
+    def do(operation: Operation[Any]) -> Any:
+        """Respond to the first request. An operation that would repeat it times out."""
+        request, code = next(operation).request, codes.pop(0)
+        response = api_of(request).response()
+        if isinstance(response, IncrementalAlterConfigsResponse):
+            response.responses = [AlterConfigsResourceResponse(error_code=code)]
+        else:
+            response.error_code = code
+        try:
+            operation.send(response)
+        except StopIteration as end:
+            return end.value
+        raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
 
-    admin = SimpleNamespace(unregister_broker=respond, alter_configs=respond, do=respond)
-    monkeypatch.setattr(carry_out, "Admin", lambda *_, **__: nullcontext(admin))
-    monkeypatch.setattr(carry_out, "over_bus", lambda control: None)
+    admin = nullcontext(SimpleNamespace(do=do))
+    monkeypatch.setattr("kcluster.client.admin.Admin", lambda *_, **__: admin)
+    monkeypatch.setattr("kcluster.client.connect.over_bus", lambda control: None)
     monkeypatch.setattr(carry_out, "POLL_S", 0)
     return codes
 
@@ -57,14 +72,14 @@ def test_unregistering_a_broker_is_repeated_after_a_timeout(
 def test_setting_a_throttle_is_repeated_after_a_timeout(
     reassigner: Reassigner, codes: list[ErrorCode]
 ) -> None:
-    codes += [ErrorCode.REQUEST_TIMED_OUT, *[ErrorCode.NONE] * 3]
+    codes += [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NONE, ErrorCode.NONE]
     reassigner.start([MOVE], 1000, is_dry_run=False)
     assert not codes
 
 
 def test_a_refused_throttle_is_not_repeated(reassigner: Reassigner, codes: list[ErrorCode]) -> None:
     codes += [ErrorCode.INVALID_CONFIG]
-    with pytest.raises(UsageError, match="the throttle of orders was not changed"):
+    with pytest.raises(UsageError, match="the throttle was not set"):
         reassigner.start([MOVE], 1000, is_dry_run=False)
 
 

@@ -1,0 +1,27 @@
+"""The operation that sets and removes the throttles of reassignments (KIP-73).
+
+It sends one request for all topics, because a request for each takes seconds in a large cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.operations import BROKER, DELETE, SET, TOPIC, ordered, refuse
+from kcluster.wire.messages import incremental_alter_configs as ac
+
+
+def alter_throttles(configs: Mapping[str, Mapping[str, str | None]]) -> Operation[None]:
+    """Set the configs of each topic, and under "" those that apply to all brokers. None removes a
+    config. Raises ApiError for the first topic that is refused; others may have been changed."""
+    resources = []
+    for topic, values in configs.items():
+        altered = [
+            ac.AlterableConfig(name, DELETE if value is None else SET, value)
+            for name, value in values.items()
+        ]
+        resources.append(ac.AlterConfigsResource(TOPIC if topic else BROKER, topic, altered))
+    response = yield from ordered(ac.IncrementalAlterConfigsRequest(resources=resources))
+    for result in response.responses:
+        refuse(result.error_code, result.error_message, result.resource_name or "the brokers")
