@@ -45,7 +45,7 @@ def heal(
     command = c.Heal(_numbers(numbers or []), milliseconds(timeout))
     with connect(cluster) as control, recoveries_shown(control):
         done = control.command(command)
-        down = [each.id for each in control.states() if each.state in ("killed", "stopped")]
+        down = [info.id for info in control.states() if info.state in ("killed", "stopped")]
     if output_format is Format.JSON:
         output.json({"schema": 1, "healed": done.faults})
         return

@@ -61,7 +61,7 @@ def _exists(name: str, cluster: str) -> bool:
     from kcluster.processes.snapshot_files import list_snapshots
     from kcluster.supervisor_client.find import recorded_cluster
 
-    return any(each.name == name for each in list_snapshots(recorded_cluster(cluster)[0]))
+    return any(saved.name == name for saved in list_snapshots(recorded_cluster(cluster)[0]))
 
 
 @app.command()
@@ -101,27 +101,19 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory, _ = recorded_cluster(cluster)
-    found = [(snapshot, size_bytes(directory, snapshot)) for snapshot in list_snapshots(directory)]
+    rows = [
+        (saved.name, saved.saved_ms, len(saved.brokers), size_bytes(directory, saved))
+        for saved in list_snapshots(directory)
+    ]
     if output_format is Format.JSON:
-        rows = [
-            {
-                "name": snapshot.name,
-                "saved_ms": snapshot.saved_ms,
-                "brokers": len(snapshot.brokers),
-                "size_bytes": size,
-            }
-            for snapshot, size in found
+        fields = ("name", "saved_ms", "brokers", "size_bytes")
+        snapshots = [dict(zip(fields, row, strict=True)) for row in rows]
+        output.json({"schema": 1, "snapshots": snapshots})
+    elif rows:
+        cells = [
+            [name, output.moment(ms), count, output.size(size)] for name, ms, count, size in rows
         ]
-        output.json({"schema": 1, "snapshots": rows})
-    elif found:
-        output.table(
-            ["NAME", "SAVED", "BROKERS", "SIZE"],
-            [
-                [each.name, output.moment(each.saved_ms), len(each.brokers), output.size(size)]
-                for each, size in found
-            ],
-            numbers=["BROKERS", "SIZE"],
-        )
+        output.table(["NAME", "SAVED", "BROKERS", "SIZE"], cells, numbers=["BROKERS", "SIZE"])
     else:
         output.note("no snapshots; save one with kcluster snapshot save NAME")
 

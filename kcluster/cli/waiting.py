@@ -19,7 +19,7 @@ REPEATED_S = 10.0
 the same reason."""
 
 _printed: set[str] = set()
-"""Reasons that `say` has printed; the client's warnings about them are dropped."""
+"""Reasons that `say` has printed; a warning with one of them as its argument is dropped."""
 
 
 def say(reason: str, more: str = "") -> None:
@@ -35,8 +35,8 @@ class _PrintingHandler(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         text, now = record.getMessage(), time.monotonic()
-        is_known = any(text.endswith(reason) for reason in _printed)
-        if not is_known and now - self._last_logged.get(text, -REPEATED_S) >= REPEATED_S:
+        is_printed = not _printed.isdisjoint(map(str, record.args or ()))
+        if not is_printed and now - self._last_logged.get(text, -REPEATED_S) >= REPEATED_S:
             # The text replaces a line of progress, if there is one. That line is printed again.
             if sys.stderr.isatty():
                 output.live("")
@@ -50,7 +50,7 @@ def shown() -> Iterator[None]:
     from kcluster.client.driver import LOGGER
 
     logger, handler = logging.getLogger(LOGGER), _PrintingHandler()
-    if any(isinstance(each, _PrintingHandler) for each in logger.handlers):
+    if any(isinstance(other, _PrintingHandler) for other in logger.handlers):
         yield
         return
     propagates = logger.propagate

@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 
 
 class ClientMethods(RunningCluster):
-    """Creates users, rights and clients, and has the settings for clients of other libraries."""
+    """Creates users, ACLs and clients, and has the settings for clients of other libraries."""
 
     def client_settings(self, user: str | None = None) -> ClientSettings:
         """The settings for clients of other libraries, such as `Producer(settings.librdkafka)`
-        of confluent-kafka. If clients have to sign in, the login is that of `user`, by default
+        of confluent-kafka. If clients have to authenticate, they do so as `user`, by default
         `admin`."""
         return client_settings(self.directory, self._file(), user)
 
     @checked
     def add_user(self, user: str, password: str | None = None) -> ClientSettings:
-        """Let a user sign in, and return the settings for its clients. A user that exists gets a
+        """Create a user, and return the settings for its clients. A user that exists gets a
         new password. By default, the password is random."""
         security.check_signs_in(self.name, self.security)
         security.set_password(self.own_admin, self.security_dir, user, password)

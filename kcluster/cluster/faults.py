@@ -99,7 +99,7 @@ class Faults:
         duration: float | None = None,
     ) -> BegunFault:
         """Lose or delay what clients and these brokers send each other; without ids, all brokers.
-        With `close`, connections end in the middle of an answer. `only` is "requests" or
+        With `close`, connections end in the middle of a response. `only` is "requests" or
         "answers"."""
         fault = ClientFault(
             [*brokers],
@@ -129,7 +129,7 @@ class Faults:
         brokers: Iterable[int] = (),
         duration: float | None = None,
     ) -> BegunFault:
-        """Answer requests of an API with an error, late, or not at all; without `api`, all of them.
+        """Respond to requests of an API with an error, late, or not at all; without `api`, to all.
         With `after`, they take effect first. `times` is the number of requests that fail, from the
         one with the number `first` on."""
         from kcluster.wire.names import api_key, error_code  # noqa: PLC0415 - rarely needed

@@ -122,11 +122,11 @@ class MaintenanceMethods(RunningCluster):
         return reassigner.cancel(partitions_named(partitions, reassigner.image(), self.name))
 
     @checked
-    def throttle_reassignments(self, throttle: int | None) -> None:
+    def throttle_reassignments(self, bytes_per_s: int | None) -> None:
         """Change the throttle of the reassignments that are in progress; None removes it. Raises
         UsageError when there is no reassignment to throttle."""
-        if throttle:
-            self._reassigner.throttle_ongoing(throttle)
+        if bytes_per_s:
+            self._reassigner.throttle_ongoing(bytes_per_s)
         else:
             self._reassigner.unthrottle()
 

@@ -33,7 +33,7 @@ class Run(msgspec.Struct, frozen=True):
 class ClusterOfRun(Cluster):
     """Does all that a `Cluster` does. `close` leaves the cluster running."""
 
-    _is_owner = False
+    _is_owner = False  # also when the constructor fails
 
     def __init__(self, run: Run) -> None:
         """Raises UsageError when the cluster has ended."""

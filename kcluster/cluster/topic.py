@@ -74,21 +74,21 @@ class Topic(OfOneProcess):
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
         after `timeout` seconds. Without it, the result has what consumers can read now."""
         deadline = clock.monotonic() + timeout
-        found: list[Consumed] = []
+        records: list[Consumed] = []
         with self._cluster.consumer(patience=PATIENCE) as consumer:
             consumer.assign(self.name, None, From(Place.START))
-            while not consumer.is_at_end or len(found) < (count or 0):
-                found += consumer.poll(POLL_MS, stops_at_end=len(found) >= (count or 0))
+            while not consumer.is_at_end or len(records) < (count or 0):
+                records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
                 if clock.monotonic() > deadline:
-                    raise self._too_few(found, count, timeout)
-        return sorted(found, key=lambda record: (record.timestamp, record.tp, record.offset))
+                    raise self._too_few(records, count, timeout)
+        return sorted(records, key=lambda record: (record.timestamp, record.tp, record.offset))
 
-    def _too_few(self, found: list[Consumed], count: int | None, timeout: float) -> Exception:
-        what = f"topic {self.name} has {counted(len(found), 'record')}, not {count}"
-        if len(found) >= (count or 0):
+    def _too_few(self, records: list[Consumed], count: int | None, timeout: float) -> Exception:
+        what = f"topic {self.name} has {counted(len(records), 'record')}, not {count}"
+        if len(records) >= (count or 0):
             what = f"topic {self.name} was not read to its end"
-        elif found:
-            what += f"; the last are {[record.value for record in found[-SHOWN_MAX:]]}"
+        elif records:
+            what += f"; the last are {[record.value for record in records[-SHOWN_MAX:]]}"
         return self._cluster.timed_out(what, timeout)
 
     def partition(self, number: int) -> Partition:

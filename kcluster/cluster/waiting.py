@@ -67,10 +67,10 @@ class WaitingMethods(RunningCluster):
         admin = self.own_admin
 
         def stable(_: ClusterImage) -> Group | str:
-            found = admin.describe_group(group)
-            if found.state == "Stable" and len(found.members) == members:
-                return found
-            return f"group {group} is {found.state} with {len(found.members)} members"
+            described = admin.describe_group(group)
+            if described.state == "Stable" and len(described.members) == members:
+                return described
+            return f"group {group} is {described.state} with {len(described.members)} members"
 
         return self._wait(stable, timeout)
 

@@ -5,7 +5,7 @@ nothing of kcluster until a test uses one of the fixtures. The files:
 
     clusters   starts clusters, shares one between tests, and ends them
     existing   ExistingKafka: a Kafka that the tests did not start, with `--kcluster-bootstrap`
-    login      what clients of other libraries need to sign in there
+    login      what clients of other libraries need to authenticate there
     shared     SharedCluster: resets a cluster, and warns of clients that a test has not closed
     report     adds the state of the cluster to the report of a failed test
 """
@@ -38,8 +38,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--kcluster-client-config",
         metavar="FILE",
-        help="Properties file of a Kafka client with the login for the existing Kafka, and with its"
-        " address if --kcluster-bootstrap is not given.",
+        help="Properties file of a Kafka client with the credentials for the existing Kafka, and"
+        " with its address if --kcluster-bootstrap is not given.",
     )
     group.addoption(
         "--kcluster-schema-registry",

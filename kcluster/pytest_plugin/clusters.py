@@ -113,7 +113,7 @@ class Clusters:
                 shared = SharedCluster(_of_run(self._defaults))
             except UsageError as error:
                 _refuse("the test cannot use the cluster of `kcluster run`", error)
-        shared.know_clients()
+        shared.ignore_clients()
         return shared
 
     @contextmanager
@@ -177,9 +177,9 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
     """Raises UsageError unless the running cluster has these broker configs, which the ini option
     `kcluster_config` sets for all tests."""
     admin = cluster.own_admin
-    found = {each.name: each.value for each in admin.configs(str(min(admin.ids())), "broker")}
+    present = {each.name: each.value for each in admin.configs(str(min(admin.ids())), "broker")}
     options = checked_start(texts(wanted), "kcluster up -X num.partitions=3").options
-    missing = [f"{name}={value}" for name, value in options.items() if found.get(name) != value]
+    missing = [f"{name}={value}" for name, value in options.items() if present.get(name) != value]
     if missing:
         given = " ".join(f"-X {setting}" for setting in missing)
         raise UsageError(

@@ -62,15 +62,15 @@ class ExistingKafka(Cluster):
     def __init__(
         self, bootstrap: str | None, client_config: Path | None = None, registry_url: str = ""
     ) -> None:
-        """`client_config` is a properties file with the login, and with the addresses if
+        """`client_config` is a properties file with the credentials, and with the addresses if
         `bootstrap` is None. Raises UsageError when it cannot be followed."""
-        login: ClientSecurity | None = None
+        security: ClientSecurity | None = None
         self._options = ""
         """How a command connects, after its option -b."""
         if client_config is not None:
-            address, login = properties.read(client_config)
+            address, security = properties.read(client_config)
             bootstrap = bootstrap or address
-            self.security = security_of(login)
+            self.security = security_of(security)
             self._options = f" --client-config {shlex.quote(str(client_config))}"
         if not bootstrap:
             raise UsageError(
@@ -78,7 +78,7 @@ class ExistingKafka(Cluster):
                 "the tests do not know at which address the Kafka is",
                 "pytest --kcluster-bootstrap HOST:PORT",
             )
-        self._login: Final = login
+        self._client_security: Final = security
         self._registry_url = registry_url
         self.has_registry = bool(registry_url)
         addresses = parse_bootstrap(bootstrap)
@@ -101,13 +101,13 @@ class ExistingKafka(Cluster):
         return self._registry_url or skip("the test needs --kcluster-schema-registry URL")
 
     def _connect(self) -> Connections:
-        return Connections(lambda: skip(BREAKS), self.bootstrap, self._login)
+        return Connections(lambda: skip(BREAKS), self.bootstrap, self._client_security)
 
     def destination(self, settings: Mapping[str, Any]) -> dict[str, Any]:
         if "user" in settings:
             skip(USERS)
-        login = {} if "security" in settings else {"security": self._login}
-        return {"where": self.bootstrap, **login}
+        default = {} if "security" in settings else {"security": self._client_security}
+        return {"where": self.bootstrap, **default}
 
     def add_user(self, *_: Any, **__: Any) -> NoReturn:
         """What other programs may do there is not changed."""
@@ -118,15 +118,15 @@ class ExistingKafka(Cluster):
     def client_settings(self, user: str | None = None) -> ClientSettings:
         if user is not None:
             skip(USERS)
-        if self._login is None:
+        if self._client_security is None:
             return ClientSettings(self.bootstrap, registry_url=self._registry_url)
-        found = settings_of(self.bootstrap, self._login, Path(self._files.name))
-        return replace(found, registry_url=self._registry_url)
+        settings = settings_of(self.bootstrap, self._client_security, Path(self._files.name))
+        return replace(settings, registry_url=self._registry_url)
 
     @cached_property
     def _files(self) -> TemporaryDirectory[str]:
         """Has the certificates for clients of other libraries, until `close`."""
-        return TemporaryDirectory(prefix="kcluster-login-")
+        return TemporaryDirectory(prefix="kcluster-certificates-")
 
     def __getattr__(self, name: str) -> Any:
         if name == "directory":

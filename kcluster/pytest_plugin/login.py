@@ -1,4 +1,4 @@
-"""Turns the login of `--kcluster-client-config` into settings for clients of other libraries."""
+"""Turns the file of `--kcluster-client-config` into settings for clients of other libraries."""
 
 from __future__ import annotations
 
@@ -10,31 +10,31 @@ from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
 
 
-def security_of(login: ClientSecurity) -> Security:
-    """What a cluster with such clients has, as far as a client can know it."""
-    return Security(login.is_encrypted, (login.mechanism,) if login.signs_in else ())
+def security_of(client: ClientSecurity) -> Security:
+    """Return the security of the cluster, as far as the settings of a client reveal it."""
+    return Security(client.is_encrypted, (client.mechanism,) if client.signs_in else ())
 
 
-def settings_of(bootstrap: str, login: ClientSecurity, directory: Path) -> ClientSettings:
+def settings_of(bootstrap: str, client: ClientSecurity, directory: Path) -> ClientSettings:
     """Certificates and keys are written to `directory`, because other clients read them from
     files. A token is left out: each library takes tokens in its own way."""
-    certificate = _written(directory / "client.pem", login.certificate)
+    certificate = _write_pem(directory / "client.pem", client.certificate)
     return ClientSettings(
         bootstrap,
-        security_of(login).protocol,
-        ca_file=_written(directory / "ca.pem", login.ca),
-        mechanism=login.mechanism,
-        user=login.user,
-        password=login.password,
+        security_of(client).protocol,
+        ca_file=_write_pem(directory / "ca.pem", client.ca),
+        mechanism=client.mechanism,
+        user=client.user,
+        password=client.password,
         certificate=certificate,
         # Java refuses a password for a key that is not encrypted.
-        key_password=login.key_password if "ENCRYPTED" in login.certificate else "",
-        checks_host=login.checks_host,
+        key_password=client.key_password if "ENCRYPTED" in client.certificate else "",
+        checks_host=client.checks_host,
     )
 
 
-def _written(path: Path, pem: str) -> str:
-    """The path of a file with this text, which only its owner can read; "" if there is no text."""
+def _write_pem(path: Path, pem: str) -> str:
+    """Write a file that only its owner can read, and return its path; "" if there is no text."""
     if not pem:
         return ""
     with open(path, "w", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:

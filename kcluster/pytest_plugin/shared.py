@@ -27,7 +27,7 @@ class SharedCluster:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster: Final = cluster
         self._bootstrap: Final = cluster.bootstrap
-        self._known: Open = {}
+        self._left_open: Open = {}
         """The connections that were open at the end of the last test."""
 
     def reset(self, test: pytest.Item) -> bool:
@@ -50,21 +50,23 @@ class SharedCluster:
             return False
         return True
 
-    def know_clients(self) -> None:
+    def ignore_clients(self) -> None:
         """Do not warn of the clients that are connected now."""
-        self._known = self._open()
+        self._left_open = self._open()
 
     def warn_of_clients(self, test: pytest.Item, warning: type[Warning]) -> None:
         """Call this at the end of a test. It warns of clients that the test has left connected,
         because they can create topics and join groups while the next test runs."""
         deadline = clock.monotonic() + CLOSING_S
         try:
-            while (found := self._open()).keys() - self._known and clock.monotonic() < deadline:
+            while (
+                current := self._open()
+            ).keys() - self._left_open and clock.monotonic() < deadline:
                 clock.sleep(POLL_S)
         except KclusterError:
             return  # the test has closed the cluster, or broken it
-        new = {client_text(found[key]) for key in found.keys() - self._known}
-        self._known = found
+        new = {client_text(current[key]) for key in current.keys() - self._left_open}
+        self._left_open = current
         if new:
             test.warn(
                 warning(
@@ -75,7 +77,7 @@ class SharedCluster:
 
     def _open(self) -> Open:
         return {
-            (broker, each.number): each
+            (broker, connection.number): connection
             for broker, connections in self.cluster.clients().items()
-            for each in connections
+            for connection in connections
         }
