@@ -1,26 +1,18 @@
 """Starts, awaits and cancels reassignments, and sets their throttle.
 
 Brokers and the controller may be killed meanwhile. So each request goes to a broker that runs at
-that moment, and is repeated when it fails.
+that moment, and is repeated when it fails. The Kafka client is imported with the first request,
+because reading the state needs none.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
-from functools import partial
-from typing import Final, TypeVar
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
 from kcluster import clock
-from kcluster.client_core.admin import Operation
-from kcluster.client_core.exchange import TRANSIENT
-from kcluster.client_core.operations import elect_leaders
-from kcluster.client_core.replica_operations import (
-    try_alter_partition_reassignments,
-    unregister_broker,
-)
-from kcluster.client_core.throttle_operations import alter_throttles
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -29,6 +21,9 @@ from kcluster.model import TopicPartition, counted, time_text
 from kcluster.observe.composing import ask_broker_reports, compose
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.reassignment.plan import Move, throttled
+
+if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 REPLICAS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
@@ -120,20 +115,19 @@ class Reassigner:
         self.control = connections.control
         self.cluster = self.control.name
 
-    def _request(
-        self, operation: Callable[[], Operation[T]], failure: str, retriable: Set[int] = TRANSIENT
-    ) -> T:
-        """Run an operation that does no harm when it is repeated, and return its result. Raises
-        UsageError with the text `failure` when the cluster refuses it."""
-        from kcluster.client.admin import Admin  # noqa: PLC0415 - reading the state needs no client
+    def _request(self, call: Callable[[Admin], T], failure: str, *also_retried: ErrorCode) -> T:
+        """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
+        with the text `failure` when the cluster refuses it."""
+        from kcluster.client.admin import Admin  # noqa: PLC0415
         from kcluster.client.connect import over_bus  # noqa: PLC0415
+        from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
 
         def attempt() -> T:
             with Admin(over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
-                return admin.do(operation())
+                return call(admin)
 
         try:
-            return _retry(attempt, retriable)
+            return _retry(attempt, TRANSIENT.union(also_retried))
         except ApiError as error:
             kind = ClusterTimeout if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
             raise kind(failure, str(error), f"kcluster status -c {self.cluster}") from None
@@ -188,8 +182,12 @@ class Reassigner:
 
     def alter(self, targets: Mapping[TopicPartition, list[int] | None]) -> list[Refusal]:
         """Request these replicas, or with None the end of a reassignment. Returns the refusals."""
-        operation = partial(try_alter_partition_reassignments, targets)
-        errors = self._request(operation, "no partition was reassigned")
+        from kcluster.client_core import replica_operations  # noqa: PLC0415
+
+        alter = replica_operations.try_alter_partition_reassignments
+        errors = self._request(
+            lambda admin: admin.do(alter(targets)), "no partition was reassigned"
+        )
         return [Refusal(*tp, error.code.name, error.message or "") for tp, error in errors.items()]
 
     def wait(
@@ -214,11 +212,9 @@ class Reassigner:
                 raise self._timed_out(ongoing, timeout_ms)
             clock.sleep(POLL_S)
         self.unthrottle()
-        if moves:
+        if partitions := [move.tp for move in moves]:
             # Elections that fail are left to the controller, which repeats them regularly.
-            self._request(
-                partial(elect_leaders, [move.tp for move in moves]), "the election failed"
-            )
+            self._request(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
         self._on_step(Completed(clock.monotonic() - begun))
 
     def _are_applied(self, moves: Sequence[Move]) -> bool:
@@ -251,16 +247,16 @@ class Reassigner:
     def unregister(self, broker: int) -> None:
         """Unregister a broker that has been stopped, unless that has been done already."""
 
-        def operation() -> Operation[None]:
+        def call(admin: Admin) -> None:
             try:
-                yield from unregister_broker(broker)
+                admin.unregister_broker(broker)
             except ApiError as error:
                 if error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
                     raise
 
         # The controller refuses with INVALID_REQUEST until it knows that the broker has ended.
-        retriable = TRANSIENT | {ErrorCode.INVALID_REQUEST}
-        self._request(operation, f"broker {broker} is stopped, but still registered", retriable)
+        failure = f"broker {broker} is stopped, but still registered"
+        self._request(call, failure, ErrorCode.INVALID_REQUEST)
 
     # --- throttles ------------------------------------------------------------------------
 
@@ -279,13 +275,20 @@ class Reassigner:
             for topic, replicas in throttled(moves).items()
         }
         configs[""] = dict.fromkeys(RATES, str(bytes_per_s))
-        self._request(partial(alter_throttles, configs), "the throttle was not set")
+        self._alter_throttles(configs)
 
     def unthrottle(self) -> bool:
         """Remove all throttles of reassignments. Returns whether any was set."""
         if configs := self.throttles():
-            self._request(partial(alter_throttles, configs), "the throttle was not removed")
+            self._alter_throttles(configs)
         return bool(configs)
+
+    def _alter_throttles(self, configs: Mapping[str, Mapping[str, str | None]]) -> None:
+        from kcluster.client_core.throttle_operations import alter_throttles  # noqa: PLC0415
+
+        self._request(
+            lambda admin: admin.do(alter_throttles(configs)), "the throttle was not changed"
+        )
 
     def throttles(self) -> dict[str, dict[str, None]]:
         """Return the throttle configs that are set for each topic, and under "" those for all

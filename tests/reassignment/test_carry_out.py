@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from kcluster.client_core.admin import Operation
+from kcluster.client_core.replica_operations import unregister_broker
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated
 from kcluster.errors import ApiError, ErrorCode, UsageError
@@ -43,7 +44,9 @@ def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
             return end.value
         raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
 
-    admin = nullcontext(SimpleNamespace(do=do))
+    admin = nullcontext(
+        SimpleNamespace(do=do, unregister_broker=lambda broker: do(unregister_broker(broker)))
+    )
     monkeypatch.setattr("kcluster.client.admin.Admin", lambda *_, **__: admin)
     monkeypatch.setattr("kcluster.client.connect.over_bus", lambda control: None)
     monkeypatch.setattr(carry_out, "POLL_S", 0)
@@ -79,7 +82,7 @@ def test_setting_a_throttle_is_repeated_after_a_timeout(
 
 def test_a_refused_throttle_is_not_repeated(reassigner: Reassigner, codes: list[ErrorCode]) -> None:
     codes += [ErrorCode.INVALID_CONFIG]
-    with pytest.raises(UsageError, match="the throttle was not set"):
+    with pytest.raises(UsageError, match="the throttle was not changed"):
         reassigner.start([MOVE], 1000, is_dry_run=False)
 
 
