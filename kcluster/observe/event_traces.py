@@ -47,6 +47,8 @@ class Died(Action, frozen=True):
     """Such as "SIGKILL by command"."""
     reason: str = ""
     """Why the process has failed; empty if that is not known."""
+    is_commanded: bool = False
+    """Whether the supervisor has ended the process, because a command required that."""
 
 
 class PowerLost(Action, frozen=True):
@@ -71,6 +73,8 @@ class FaultSet(Action, frozen=True):
     kind: str
     target: str
     effect: str
+    is_slow_disk: bool = False
+    """Whether the fault delays the writes of a disk."""
 
     @property
     def text(self) -> str:
@@ -108,6 +112,22 @@ def trace_of(event: ClusterEvent) -> Trace | Action | None:
 
 
 def read_as(event: ClusterEvent, kind: type[T]) -> T:
-    """For an event of which `trace_of` has already given this class."""
-    fields = {**event.fields, "topic": event.topic, "partition": event.partition}
-    return msgspec.convert(fields, kind)
+    """Convert an event for which `trace_of` has already returned an instance of `kind`."""
+    place = {"topic": event.topic, "partition": event.partition}
+    return msgspec.convert(_fields_of_earlier_releases(event) | event.fields | place, kind)
+
+
+def _fields_of_earlier_releases(event: ClusterEvent) -> dict[str, bool]:
+    """Return the fields that earlier releases stored only as part of a text. Those journals do not
+    change, so neither do these words. A field that the event has replaces its value here."""
+    match event.event, event.fields:
+        case "Died", {"how": str(how)}:
+            return {"is_commanded": how.endswith(" by command")}
+        case "FaultSet", {"effect": str(effect)}:
+            return {"is_slow_disk": describes_slow_disk(effect)}
+    return {}
+
+
+def describes_slow_disk(effect: str) -> bool:
+    """Whether the stored text of a disk's fault says that writes are delayed."""
+    return "delays " in effect

@@ -9,7 +9,15 @@ import msgspec
 
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR
-from kcluster.observe.event_traces import Action, Died, FaultEnded, FaultHealed, FaultSet, Started
+from kcluster.observe.event_traces import (
+    Action,
+    Died,
+    FaultEnded,
+    FaultHealed,
+    FaultSet,
+    Started,
+    describes_slow_disk,
+)
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import DiskFault, LinkFault, parse_disks, parse_link
 
@@ -19,7 +27,7 @@ signal, or is the effect of another fault."""
 
 
 class Span(msgspec.Struct):
-    """The time in which a fault was active. Of its effects, only the events have a text."""
+    """The time in which a fault was active. `fault` has only the processes that it affects."""
 
     fault: LinkFault | DiskFault
     trace: FaultSet
@@ -59,7 +67,7 @@ class FaultHistory:
             self._describe(span)
             for span in self._spans
             if (span.ended is None or until.at_ms - span.ended.at_ms <= within_ms)
-            and holds_up(span.fault, span.trace.effect, one, other)
+            and holds_up(span.fault, span.trace, one, other)
         )
 
     def of_disk(self, id: int, at: ClusterEvent) -> str:
@@ -78,13 +86,14 @@ class FaultHistory:
         return f"{text} from {begin} to {self._clock(span.ended.at_ms)}"
 
 
-def holds_up(fault: LinkFault | DiskFault, effect: str, one: int, other: int) -> bool:
+def holds_up(fault: LinkFault | DiskFault, effect: FaultSet | str, one: int, other: int) -> bool:
     """Whether the fault is of the link between two processes, or slows the disk of the first one.
-    A process writes with its only thread, so that delays its messages. `effect` is the fault's text
-    in its event."""
-    if isinstance(fault, DiskFault):
-        return fault.is_for(one) and "delays" in effect
-    return fault.affects(one, other) or fault.affects(other, one)
+    A process writes with its only thread, so a slow disk delays its messages. `effect` is the event
+    that began the fault, or its text from a report of the checker, which stores nothing else."""
+    if isinstance(fault, LinkFault):
+        return fault.affects(one, other) or fault.affects(other, one)
+    is_slow = describes_slow_disk(effect) if isinstance(effect, str) else effect.is_slow_disk
+    return is_slow and fault.is_for(one)
 
 
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:

@@ -299,7 +299,7 @@ class Outages:
         outage = self._of.get(id)
         # Without an event about a command, the supervisor ends a process to stop the cluster, or
         # to restore a snapshot.
-        is_commanded = isinstance(trace, e.Died) and trace.how.endswith(" by command")
+        is_commanded = isinstance(trace, e.Died) and trace.is_commanded
         match trace:
             case e.Died() | e.Started() if id == COORDINATOR and outage is None:
                 if isinstance(trace, e.Started) or is_commanded:

@@ -144,6 +144,9 @@ class _Reader:
         """When the group last settled with members. Partitions that came later are new to it."""
         self._has_lost_times = False
         """Whether the open rebalance has begun at another group coordinator."""
+        self._without_topic: set[Step] = set()
+        """The steps that say that topics have changed, but not which. A step that names the topic
+        replaces them."""
 
     def apply(self, event: ClusterEvent, trace: object) -> None:
         at_ms = event.at_ms
@@ -204,7 +207,8 @@ class _Reader:
         entry = self._running(at_ms)
         entry.kind = "rebalance"
         if cause == t.TOPICS_CHANGED:
-            entry.steps.append(Step(at_ms, "topics", cause))
+            entry.steps.append(step := Step(at_ms, "topics", cause))
+            self._without_topic.add(step)
         elif cause and not entry.is_detailed:
             entry.steps.append(Step(at_ms, "other", printable(cause)))
 
@@ -228,7 +232,7 @@ class _Reader:
             if event.topic == trace.of_topic and self._settled_ms < event.at_ms <= at_ms:
                 step = Step(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
                 if step not in entry.steps:
-                    others = [each for each in entry.steps if each.text != t.TOPICS_CHANGED]
+                    others = [each for each in entry.steps if each not in self._without_topic]
                     entry.steps = sorted([step, *others], key=attrgetter("at_ms"))
 
     def _settled(self, at_ms: int, trace: t.GroupSettled) -> None:

@@ -20,7 +20,7 @@ from kcluster.errors import UsageError
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.waiting import Waiting, now_ms, wall_ms
-from kcluster.wire.faults import ActiveFault, Fault, SetFaults
+from kcluster.wire.faults import ActiveFault, DiskFault, Fault, SetFaults
 from kcluster.wire.request_fault import RequestFault
 
 ACTIVE_MAX: Final = 100
@@ -86,7 +86,10 @@ class Faults:
             None if for_ms is None else begun_ms + for_ms,
         )  # fmt: skip
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
-        self._record("FaultSet", shown.text + until, _fields(shown))
+        is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0
+        self._record(
+            "FaultSet", shown.text + until, _fields(shown) | {"is_slow_disk": is_slow_disk}
+        )
         timer = None
         if for_ms is not None:
             timer = self._loop.call_later(for_ms / 1000, lambda: self.on_over(number))

@@ -274,6 +274,7 @@ class Supervisor:
         self.log(f"{process_name(process.id)} ended: {process.last_end}{reason}")
         text = f"ended: {process.last_end}{reason}"
         how: Fields = {"how": process.last_end, "reason": process.failure}
+        how["is_commanded"] = bool(process.commanded_end)
         self.record_event("process", "Died", text, process, process.ended_ns, how)
         if process.state == "starting":
             self.log("a fork may cause that; from now on, each server is a new interpreter")

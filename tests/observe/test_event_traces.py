@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import trace_of
+from kcluster.processes.chronicle import Fields
 from kcluster.wire.events import ClusterEvent, from_line, to_line
 from tests.client.made_up_journal import MadeUpJournal
 
@@ -34,3 +36,22 @@ def test_an_unknown_event_and_one_whose_fields_do_not_fit_have_no_trace() -> Non
     event = stored(ELECTED)
     assert trace_of(replace(event, event="Upgraded")) is None
     assert trace_of(replace(event, fields={**event.fields, "leader": "three"})) is None
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "flag", "value"),
+    [
+        ("Died", {"how": "exit 0 by command"}, "is_commanded", True),
+        ("Died", {"how": "SIGKILL"}, "is_commanded", False),
+        ("FaultSet", {"effect": "delays each write and sync by 9 ms"}, "is_slow_disk", True),
+        ("FaultSet", {"effect": "has no free space, for files of delays"}, "is_slow_disk", False),
+    ],
+)
+def test_the_text_of_an_event_counts_only_if_its_release_did_not_write_the_field(
+    name: str, fields: dict[str, str], flag: str, value: bool
+) -> None:
+    fault: Fields = {"fault": 1, "kind": "disk", "target": "2"}
+    earlier = replace(stored(ELECTED), event=name, fields={**fault, **fields})
+    assert getattr(trace_of(earlier), flag) is value
+    newer = replace(earlier, fields={**earlier.fields, flag: not value})
+    assert getattr(trace_of(newer), flag) is not value
