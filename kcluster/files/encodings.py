@@ -111,6 +111,7 @@ def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
     except OSError as error:
         raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
     except tomllib.TOMLDecodeError as error:
+        # Before Python 3.14, tomllib has the number of the line only in its message.
         found = re.search(r"at line (\d+)", str(error))
         line = text.split("\n")[int(found[1]) - 1] if found else ""
         odd = odd_character(line.partition("#")[0])
@@ -132,6 +133,7 @@ _NO_LETTERS: Final = ("Zs", "Cf", "Pi", "Pf", "Ps", "Pe", "Po", "Pd", "Sm")
 
 
 def _why(error: UnicodeDecodeError) -> str:
+    # Python's codecs tell incomplete input from invalid bytes only by this text.
     if error.reason.startswith(("truncated", "unexpected end")):
         return "it ends in the middle of a character"
     return f"byte 0x{error.object[error.start]:02x} is not valid there"

@@ -241,6 +241,7 @@ def compiled(
     try:
         output = _output(given.SerializeToString(), text.encode(errors="replace"))
     except Unlinked as error:
+        # Only the message of protoc tells which rule the file breaks.
         if (
             not _TOO_STRICT.search(str(error))
             or next(filter(None, _TOKEN.findall(text)), "") == "edition"
@@ -290,7 +291,8 @@ def _new_output(descriptors: bytes, text: bytes) -> bytes | str:
 
 
 def _run_protoc(directory: Path) -> None:
-    """Stops protoc at its first error, because it needs long to report a text full of them."""
+    """Stop protoc at its first error, because it needs long to report a text full of them. protoc
+    has no error codes, so only its message tells the kind of an error."""
     arguments = ["-I.", "--descriptor_set_in=in", "-oout", "--retain_options", _NAME]
     with subprocess.Popen(
         interpreter.command(f"{grpc_tools.__name__}.protoc", *arguments),

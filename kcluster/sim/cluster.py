@@ -28,7 +28,6 @@ from kcluster.sim.compactors import Compactors
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import Frames, Network, Weather
 from kcluster.sim.process import (
-    FAILED,
     KILLED,
     RUNNING,
     STARTING,
@@ -108,8 +107,9 @@ class SimCluster:
         self.starting_hooks: list[Callable[[Process], None]] = []
         """Called with each new process before its first turn."""
         self.ending_hooks: list[Callable[[Process, str], None]] = []
-        """Called when a process ends, while its state machine still exists."""
+        """Called with the next state of a process that ends, while its state machine exists."""
         self.ended_hooks: list[Callable[[Process, str], None]] = []
+        """Called after the end of a process, with the reason as the journal has it."""
         self.processes: dict[int, Process] = {}
         for id in (COORDINATOR, *self.broker_ids):
             self.processes[id] = Process(
@@ -344,16 +344,16 @@ class SimCluster:
         self._supervisor_last_us[target] = arrival
         self.scheduler.at(arrival, lambda: process.post(frames))
 
-    def _ended(self, process: Process, reason: str) -> None:
+    def _ended(self, process: Process, state: str, error: str = "") -> None:
         id, incarnation = process.id, process.incarnation
-        state = STOPPED if reason == STOPPED else FAILED if reason.startswith(FAILED) else KILLED
+        reason = f"{state}: {error}" if error else state
         self.note(f"ended {label(id)} incarnation {incarnation}: {reason}")
-        restart = "clean" if reason == STOPPED else "crash"
+        restart = "clean" if state == STOPPED else "crash"
         if process.restart == "lossy" and (id, incarnation) not in self.ready:
             # The lossy restart is not reported yet, so the next incarnation has to report it.
             restart = "lossy"
         for hook in self.ending_hooks:
-            hook(process, reason)
+            hook(process, state)
         process.end(state, restart)
         self.compactors.reap(id)
         self.connections.ended(id)

@@ -23,7 +23,15 @@ from kcluster.client_core.membership import MembershipSettings
 from kcluster.config import Settings
 from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.metadata.records import GroupPlacement
-from kcluster.core.traces import BecameLeader, GroupDeleted, GroupRebalancing, Warned, WarningKind
+from kcluster.core.traces import (
+    BecameLeader,
+    GroupDeleted,
+    GroupRebalancing,
+    MemberChange,
+    MemberChanged,
+    Warned,
+    WarningKind,
+)
 from kcluster.errors import ErrorCode
 from kcluster.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.sim.application import Application, Hear
@@ -119,19 +127,24 @@ class RemovalsAfterPauses:
         self._cluster = cluster
         self._went_on_ms: dict[int, int] = {}
         """When each broker continued after it had stood still."""
+        self._follows_expiry = False
+        """Whether the last trace was of an expired session. Its rebalance is traced next."""
         cluster.listeners.append(self._traced)
 
     def _traced(self, process: Process, trace: Any) -> None:
         now_ms = self._cluster.now_ms
         if isinstance(trace, Warned) and trace.kind == WarningKind.PROCESS_STOOD_STILL:
             self._went_on_ms[process.id] = now_ms
-        elif isinstance(trace, GroupRebalancing) and trace.cause.endswith("session has expired"):
+        elif isinstance(trace, GroupRebalancing) and self._follows_expiry:
             listened_ms = now_ms - self._went_on_ms.get(process.id, now_ms - self.LEAST_MS)
             require(
                 listened_ms >= self.LEAST_MS, "unheard-member",
                 "a coordinator that stood still waits for heartbeats",
                 f"broker {process.id} removed a member after {listened_ms} ms: {trace.cause}",
             )  # fmt: skip
+        self._follows_expiry = (
+            isinstance(trace, MemberChanged) and trace.change == MemberChange.SESSION_EXPIRED
+        )
 
 
 class GroupMember(Application[GroupConsumerCore]):

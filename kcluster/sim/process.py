@@ -79,8 +79,9 @@ class Process:
     disk: SimDisk
     watch: Callable[[Process, list[Event]], None]
     """Called after every turn, with the events of the turn."""
-    ended: Callable[[Process, str], None]
-    """Called with the reason when the process ends by itself, or is killed in a turn."""
+    ended: Callable[[Process, str, str], None]
+    """Called when the process ends by itself, or is killed in a turn. It gets the new state, and
+    the error that has ended the process or an empty text."""
     session_timeout_ms: int
     state: str = STOPPED
     incarnation: int = 0
@@ -187,15 +188,15 @@ class Process:
         except Killed:
             self.died_in_turn = True
             self.watch(self, events)
-            self.ended(self, KILLED)
+            self.ended(self, KILLED, "")
             return
         except DiskError as error:
             self.world.trace(self._turn.traces)
-            self.ended(self, f"{FAILED}: {error}")
+            self.ended(self, FAILED, str(error))
             return
         self.watch(self, events)
         if getattr(self.core, "has_stopped", False):
-            self.ended(self, STOPPED)
+            self.ended(self, STOPPED, "")
 
     def pause(self) -> None:
         if self.state in (STARTING, RUNNING):

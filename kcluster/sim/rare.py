@@ -173,14 +173,14 @@ class RareStates:
         elif process.incarnation > len(self._cluster.processes):
             self.reached[_RETURNS[process.restart]] += 1
 
-    def _ending(self, process: Process, reason: str) -> None:
+    def _ending(self, process: Process, state: str) -> None:
         core: Any = process.core
         if process.id == COORDINATOR and core is not None:
             log = core.log
             self.reached["unsynced coordinator died"] += log.committed_offset < log.end_offset
-        if reason.startswith(FAILED):
+        if state == FAILED:
             self.reached["process gave up"] += 1
-        elif reason == STOPPED:
+        elif state == STOPPED:
             self.reached["controlled shutdown"] += 1
 
     def _turned(self, process: Process, events: list[Event]) -> None:
