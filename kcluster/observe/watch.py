@@ -20,11 +20,10 @@ import msgspec
 import zmq
 
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import EXIT_NOT_RUNNING
 from kcluster.model import COORDINATOR
 from kcluster.observe.composing import BrokerReport, Partitions, compose, image_of
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.supervisor_client.control import ANSWERS, ClientContext, make_dealer, silent
+from kcluster.supervisor_client.control import ANSWERS, ClientContext, lost, make_dealer
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire import bus, monitoring
 from kcluster.wire import control as c
@@ -122,7 +121,7 @@ class Watch:
 
     def look(self) -> Update:
         """Return the next snapshot and events, one interval after the previous call, or at once
-        when the state of a process has changed. Raises ControlTimeout when the supervisor does not
+        when the state of a process has changed. Raises NotRunning when the supervisor does not
         run, or has sent nothing for SILENT_S."""
         interval_s = self._interval_ms / 1000
         while True:
@@ -132,7 +131,7 @@ class Watch:
             if now_s >= due_s and self._is_complete(now_s):
                 break
             if now_s - self._heard_s > SILENT_S or self._is_gone(now_s):
-                raise silent(self.name, self._pid, EXIT_NOT_RUNNING)
+                raise lost(self.name, self._pid)
             wait_s = due_s - now_s if due_s > now_s else 0.01
             self._receive(max(1, int(wait_s * 1000)))
         self._seen_s = now_s

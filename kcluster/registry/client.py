@@ -30,10 +30,10 @@ from kcluster.client import access
 from kcluster.client.local_user import local_login
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import (
-    EXIT_NOT_RUNNING,
-    EXIT_UNKNOWN,
     ConnectionOptions,
     InvalidInput,
+    NotFound,
+    NotRunning,
     UsageError,
 )
 from kcluster.model import printable
@@ -104,8 +104,16 @@ class Refused(RequestFailed):
     code = 0
 
 
+class Missing(Refused, NotFound):
+    """The registry does not have what the request names (HTTP status 404)."""
+
+
 class Unreachable(RequestFailed):
-    """No answer of a registry has arrived."""
+    """No valid response of a registry has arrived."""
+
+
+class NoResponse(Unreachable, NotRunning):
+    """The connection has failed, or has ended before a whole response."""
 
 
 class _TooLarge(OSError):
@@ -290,9 +298,7 @@ class RegistryClient:
         """As `ask`, but None when the registry does not have what the request names."""
         try:
             return self.ask(kind, method, path, body)
-        except Refused as refusal:
-            if refusal.status != 404:
-                raise
+        except Missing:
             return None
 
     def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
@@ -415,7 +421,7 @@ class RegistryClient:
             is_plain = self.url.startswith("http:")
             why = "it has not answered in HTTP" + "; it may need https://" * is_plain
         what = f"cannot reach the schema registry at {self.url}"
-        failure = Unreachable(what, why, hint, EXIT_NOT_RUNNING)
+        failure = NoResponse(what, why, hint)
         failure.is_temporary = not isinstance(error, _TooLarge | ssl.SSLCertVerificationError)
         return failure
 
@@ -435,9 +441,8 @@ class RegistryClient:
         elif wait_s:
             why += f"; it asks for a pause of {wait_s:,.0f} s"
         what = f"the schema registry at {self.url} refuses the request"
-        refusal = Refused(
-            what, printable(why[:REASON_MAX]), hint, EXIT_UNKNOWN if status == 404 else 1
-        )
+        kind = Missing if status == 404 else Refused
+        refusal = kind(what, printable(why[:REASON_MAX]), hint)
         refusal.status, refusal.code = status, failure.error_code
         refusal.is_temporary, refusal.retry_after_s = status in retries.TEMPORARY_STATUSES, wait_s
         return refusal

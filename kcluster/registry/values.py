@@ -20,7 +20,7 @@ import msgspec
 
 from kcluster.errors import KclusterError, UsageError
 from kcluster.model import printable
-from kcluster.registry.client import Refused, RegistryClient, RequestFailed, Unreachable
+from kcluster.registry.client import Missing, RegistryClient, RequestFailed, Unreachable
 from kcluster.schemas import json_text
 from kcluster.schemas.schema import InvalidValue, Schema
 from kcluster.wire.records import Header, Record
@@ -190,7 +190,7 @@ class Values:
         pause_s = PAUSE_FACTOR * (now - began)
         why = f"schema {id} cannot be used: {problem}"
         kind: type[Undecodable] = SchemaUnavailable
-        if isinstance(problem, Refused) and problem.status == 404:
+        if isinstance(problem, Missing):
             why, kind = f"the registry has no schema {id}", Undecodable
         elif isinstance(problem, UsageError):
             why = "; ".join(filter(None, (problem.what, problem.why, problem.hint)))

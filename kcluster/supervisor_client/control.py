@@ -20,7 +20,7 @@ import msgspec
 import zmq
 
 from kcluster import clock
-from kcluster.errors import EXIT_NOT_RUNNING, EXIT_TIMED_OUT, TimedOut
+from kcluster.errors import NotRunning, TimedOut
 from kcluster.forks import see_fork, watch
 from kcluster.limits import LIMITS
 from kcluster.model import COORDINATOR
@@ -157,7 +157,7 @@ class ControlClient:
 
         Yields an empty list when the supervisor has confirmed the request, and after each
         `patience_ms` without events. Do not send other requests at the same time. Raises
-        ControlTimeout when the supervisor does not answer any more."""
+        NotRunning when the supervisor does not respond any more."""
         number = next(self._numbers)
         asked_at = 0.0
         heard_at = clock.monotonic()
@@ -169,7 +169,7 @@ class ControlClient:
                 asked_at = now
             silent_s = now - heard_at
             if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_stopped(self._pid)):
-                raise silent(self.name, self._pid, EXIT_NOT_RUNNING)
+                raise lost(self.name, self._pid)
             if not self._socket.poll(min(patience_ms, int(FOLLOW_AGAIN_S * 1000))):
                 yield []
                 continue
@@ -230,7 +230,7 @@ class ControlClient:
         )
 
 
-def silent(name: str, supervisor_pid: int, exit_code: int = EXIT_TIMED_OUT) -> ControlTimeout:
+def silent(name: str, supervisor_pid: int) -> ControlTimeout:
     """The error for a supervisor that does not answer, because it hangs or has ended."""
     process = f"pid {supervisor_pid}" if supervisor_pid else "its process"
     error = ControlTimeout
@@ -238,12 +238,15 @@ def silent(name: str, supervisor_pid: int, exit_code: int = EXIT_TIMED_OUT) -> C
     if _is_stopped(supervisor_pid):
         error = SupervisorStopped
         why = f"{process} is stopped; kill -CONT {supervisor_pid} continues it"
-    return error(
-        f"the supervisor of cluster {name} does not answer",
-        why,
-        f"kcluster down --force -c {name}",
-        exit_code,
-    )
+    what = f"the supervisor of cluster {name} does not answer"
+    return error(what, why, f"kcluster down --force -c {name}")
+
+
+def lost(name: str, supervisor_pid: int) -> NotRunning:
+    """Return the error for a client that follows a supervisor which has fallen silent. No request
+    has timed out then, so the cluster counts as not running."""
+    error = silent(name, supervisor_pid)
+    return NotRunning(error.what, error.why, error.hint)
 
 
 def _is_stopped(pid: int) -> bool:

@@ -314,7 +314,7 @@ def holder(directory: Path) -> int | None:
 
 def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     """The directory and the content of cluster.json, whether the cluster runs or not. Raises
-    UsageError (exit code 3) when there is no cluster with this name."""
+    NotRunning when there is no cluster with this name."""
     directory = locate(name)
     cluster = read_cluster(directory)
     if cluster is None and is_data_missing(name):
@@ -349,8 +349,7 @@ def _renamed(name: str) -> str | None:
 
 
 def running_cluster(name: str) -> ClusterFile:
-    """The content of cluster.json. Raises UsageError (exit code 3) when the cluster does not
-    run."""
+    """The content of cluster.json. Raises NotRunning when the cluster does not run."""
     directory, cluster = recorded_cluster(name)
     if holder(directory) is None or not cluster.control_endpoint:
         raise NotRunning(

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.errors import NotRunning, TimedOut
 from kcluster.model import COORDINATOR
 from kcluster.observe.watch import watch
 from kcluster.processes.force import kill_cluster
@@ -23,7 +24,6 @@ from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.spawner import OnExit, Spawner
 from kcluster.processes.supervisor import Supervisor
 from kcluster.processes.workdir import Workdir
-from kcluster.supervisor_client.control import ControlTimeout
 from kcluster.supervisor_client.find import holder, read_cluster
 from kcluster.wire import control as c
 from tests.processes.conftest import ToyCluster, is_alive, wait_until, zygote_of
@@ -75,13 +75,13 @@ def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, 
     for pid in (*pids.values(), cluster.launch.pid):
         os.kill(pid, signal.SIGSTOP)
     begin_s = time.monotonic()
-    for ask in (
-        lambda: cluster.control().describe(),
-        lambda: cluster.control().command(c.Down()),
-        lambda: list(cluster.control().follow(-1, 100)),
-        lambda: watch("toys").look(),
+    for kind, ask in (
+        (TimedOut, lambda: cluster.control().describe()),
+        (TimedOut, lambda: cluster.control().command(c.Down())),
+        (NotRunning, lambda: list(cluster.control().follow(-1, 100))),
+        (NotRunning, lambda: watch("toys").look()),
     ):
-        with pytest.raises(ControlTimeout, match="does not answer") as refused:
+        with pytest.raises(kind, match="does not answer") as refused:
             ask()
         assert refused.value.hint == "kcluster down --force -c toys"
         assert f"kill -CONT {cluster.launch.pid}" in refused.value.why
