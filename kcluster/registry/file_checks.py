@@ -4,7 +4,7 @@ for other subjects with the same type."""
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NoReturn
 
@@ -12,7 +12,7 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Refused
 from kcluster.registry.schema_files import ENDINGS, Checked, SchemaFiles, _about, _File
-from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
+from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType, violations
 
 
 class CheckedFiles(SchemaFiles):
@@ -71,7 +71,14 @@ def compare(
     results = []
     for name, file in new.given.items():
         schema, is_first = new.parsed(name), name not in earlier
-        reasons = [] if is_first else list(_violations(level, schema, old.parsed(name)))
+        if is_first:
+            reasons = []
+        elif (before := old.parsed(name)).type is schema.type:
+            reasons = violations(level, schema, before)
+        else:
+            reasons = [
+                f"The new schema has the type {schema.type}, and the old one has {before.type}."
+            ]
         results.append(Checked(file.path, name, None, is_first, reasons))
     if all(each.is_first or each.path.samefile(earlier[each.subject]) for each in results):
         lines = [
@@ -81,13 +88,3 @@ def compare(
         ]
         raise InvalidInput("nothing was compared", "\n".join(lines))
     return results, earlier
-
-
-def _violations(level: str, new: Schema, old: Schema) -> Iterator[str]:
-    if new.type is not old.type:
-        yield f"The new schema has the type {new.type}, and the old one has {old.type}."
-        return
-    if not level.startswith("FORWARD"):
-        yield from (f"The new schema cannot read old data: {why}" for why in new.cannot_read(old))
-    if not level.startswith("BACKWARD"):
-        yield from (f"The old schema cannot read new data: {why}" for why in old.cannot_read(new))

@@ -116,16 +116,19 @@ class Schema(abc.ABC):
         """The outermost fields that a value can have. The branches of a union can repeat a name."""
 
 
-def violations(level: str, new: Schema, old: Schema, version: int) -> list[str]:
-    """The reasons why a level of compatibility other than NONE does not let `new` follow `old`.
-    Both have the same type, and `version` is the number of `old`."""
+def violations(level: str, new: Schema, old: Schema, version: int | None = None) -> list[str]:
+    """Return the reasons why a level of compatibility other than NONE does not let `new` follow
+    `old`. Both have the same type. `version` is the number of `old`, or None if that is a file."""
+    backward = f"The new schema cannot read data of version {version}"
+    forward = f"Version {version} cannot read data of the new schema"
+    if version is None:
+        backward = "The new schema cannot read old data"
+        forward = "The old schema cannot read new data"
     reasons = []
     if not level.startswith("FORWARD"):
-        start = f"The new schema cannot read data of version {version}"
-        reasons += [f"{start}: {why}" for why in new.cannot_read(old)]
+        reasons += [f"{backward}: {why}" for why in new.cannot_read(old)]
     if not level.startswith("BACKWARD"):
-        start = f"Version {version} cannot read data of the new schema"
-        reasons += [f"{start}: {why}" for why in old.cannot_read(new)]
+        reasons += [f"{forward}: {why}" for why in old.cannot_read(new)]
     return reasons
 
 
