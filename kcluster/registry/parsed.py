@@ -10,9 +10,10 @@ import hashlib
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from kcluster.registry.records import Place, Reference, Version
+from kcluster.schemas.cache import LruCache
 from kcluster.schemas.schema import (
     DEPTH_MAX,
     InvalidSchema,
@@ -44,33 +45,6 @@ Form = Callable[[Schema], str]
 Unlocked = Callable[[], AbstractContextManager[object]]
 """Releases the lock of the registry's state, which the caller holds, for the time of a block."""
 
-V = TypeVar("V")
-
-
-class _Latest(Generic[V]):
-    """The values that were used last, up to a sum of their sizes. Threads can share it."""
-
-    def __init__(self, size_max: int) -> None:
-        self._values: dict[object, tuple[V, int]] = {}
-        self._free = size_max
-        self._lock = threading.Lock()
-
-    def get(self, key: object) -> V | None:
-        with self._lock:
-            if key not in self._values:
-                return None
-            value, _ = self._values[key] = self._values.pop(key)
-            return value
-
-    def put(self, key: object, value: V, size: int = 1) -> None:
-        with self._lock:
-            if key not in self._values:
-                while self._values and self._free < size:
-                    _, freed = self._values.pop(next(iter(self._values)))
-                    self._free += freed
-                self._values[key] = value, size
-                self._free -= size
-
 
 class ParsedSchemas:
     """Each method raises InvalidSchema, or UsageError as `parse` does. A version need not be
@@ -78,9 +52,9 @@ class ParsedSchemas:
 
     def __init__(self, version_at: Callable[[Place], Version | None], unlocked: Unlocked) -> None:
         self._version_at, self._unlocked = version_at, unlocked
-        self._schemas = _Latest[Schema](CACHE_BYTES_MAX)
-        self._reasons = _Latest[list[str]](CACHE_BYTES_MAX)
-        self._digests = _Latest[bytes](DIGESTS_MAX)
+        self._schemas = LruCache[Schema](CACHE_BYTES_MAX)
+        self._reasons = LruCache[list[str]](CACHE_BYTES_MAX)
+        self._digests = LruCache[bytes](DIGESTS_MAX)
         self._parsers = [threading.Lock() for _ in range(PARSERS_MAX)]
         """The hash of a schema chooses its lock, so simultaneous requests parse it only once."""
         self._comparing = threading.Lock()

@@ -11,7 +11,6 @@ from __future__ import annotations
 import threading
 import time
 import uuid
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -22,6 +21,7 @@ from kcluster.errors import KclusterError, UsageError
 from kcluster.model import printable
 from kcluster.registry.client import Missing, RegistryClient, RequestFailed, Unreachable
 from kcluster.schemas import json_text
+from kcluster.schemas.cache import LruCache
 from kcluster.schemas.schema import InvalidValue, Schema
 from kcluster.wire.records import Header, Record
 
@@ -126,8 +126,7 @@ class Values:
         self._is_patient = is_patient
         self._clock = clock
         self._lock = threading.Lock()
-        self._known: OrderedDict[int | str, _Known] = OrderedDict()
-        self._size = 0
+        self._known = LruCache[_Known](CACHE_BYTES_MAX)
         self._ask_at = dict.fromkeys((True, False), float("-inf"))
         """When the pause ends, for keys and for values. Keys that only look as if they had a schema
         must not keep values from being decoded."""
@@ -169,12 +168,8 @@ class Values:
                 # Binary keys often name unknown ids only by chance.
                 error = SchemaUnavailable if self._has_failed or not is_key else Undecodable
                 raise error(self._why_paused)
-            self._size -= self._known.pop(id).size if known else 0
-            self._known[id] = known = self._fetch(id, now, is_key=is_key)
-            self._size += known.size
-            while self._size > CACHE_BYTES_MAX and len(self._known) > 1:
-                self._size -= self._known.popitem(last=False)[1].size
-        self._known.move_to_end(id)
+            known = self._fetch(id, now, is_key=is_key)
+            self._known.put(id, known, known.size)
         if isinstance(known.found, str):
             raise known.error(known.found)
         return known.found

@@ -4,6 +4,7 @@ The package does no I/O, except that it runs protoc. The libraries of a format a
 first schema.
 
 schema           what all formats have in common, and `parse`, which reads a schema of any format
+cache            keeps what was used last, up to a size
 
 Avro
 avro_schema         the class, and the canonical text

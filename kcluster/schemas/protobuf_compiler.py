@@ -32,6 +32,7 @@ from google.protobuf.descriptor_pb2 import (
 
 from kcluster import interpreter
 from kcluster.errors import KclusterError
+from kcluster.schemas.cache import LruCache
 from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema
 
 SECONDS_MAX: Final = 10
@@ -62,12 +63,12 @@ _SYNTAX_ERROR: Final = re.compile(
 )
 """How the messages of protoc's tokenizer and parser begin."""
 
-_OUTPUTS_MAX: Final = 2000
 _OUTPUTS_BYTES_MAX: Final = 4 << 20
-_outputs: dict[bytes, bytes | str] = {}
+_OUTPUT_BYTES_MIN: Final = 2100
+"""A smaller output counts as this many bytes, so that at most 2,000 outputs are kept."""
+_outputs = LruCache[bytes | str](_OUTPUTS_BYTES_MAX)
 """The descriptors that protoc wrote lately, or its reasons for `Unlinked`, by the hash of its
-input. Each serializer that starts sends the same schemas several times. The oldest comes first."""
-_outputs_lock: Final = threading.Lock()
+input. Each serializer that starts sends the same schemas several times."""
 
 
 class Unlinked(InvalidSchema):
@@ -266,12 +267,7 @@ def compiled(
 def _output(descriptors: bytes, text: bytes) -> bytes:
     key = hashlib.sha256(descriptors).digest() + hashlib.sha256(text).digest()
     output = _outputs.get(key) or _new_output(descriptors, text)
-    with _outputs_lock:
-        _outputs.pop(key, None)
-        _outputs[key] = output
-        size = sum(map(len, _outputs.values()))
-        while size > _OUTPUTS_BYTES_MAX or len(_outputs) > _OUTPUTS_MAX:
-            size -= len(_outputs.pop(next(iter(_outputs))))
+    _outputs.put(key, output, max(len(output), _OUTPUT_BYTES_MIN))
     if isinstance(output, str):
         raise Unlinked(output)
     return output

@@ -73,7 +73,7 @@ def test_random_keys_cause_few_requests_and_keep_no_value_from_being_decoded(
         with pytest.raises(Undecodable):
             decoder.decode(id.to_bytes(5), is_key=True)
     assert len(registry.requests) < 25
-    assert len(decoder._known) < 13
+    assert len(decoder._known.entries) < 13
     assert decoder.decode(b"\0\0\0\0\1\x06tea") is not None
 
 

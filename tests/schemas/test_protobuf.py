@@ -9,6 +9,7 @@ from google.protobuf import text_format, timestamp_pb2
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from kcluster.schemas import protobuf_compiler
+from kcluster.schemas.cache import LruCache
 from kcluster.schemas.protobuf_schema import ProtobufSchema
 from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
 
@@ -208,14 +209,24 @@ def test_a_wrong_schema_is_refused_with_the_reason(text: str, reason: str) -> No
 
 
 def test_protoc_does_not_run_again_for_the_same_schema(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(protobuf_compiler, "_outputs", {})
+    monkeypatch.setattr(
+        protobuf_compiler, "_outputs", LruCache(protobuf_compiler._OUTPUTS_BYTES_MAX)
+    )
     large = f'option java_package = "{"a" * 20_000}";'
     texts = [parse(SchemaType.PROTOBUF, text, {}).text for text in (EDITION, large)]
     monkeypatch.delattr(protobuf_compiler, "_run_protoc")
     assert [parse(SchemaType.PROTOBUF, text, {}).text for text in texts] == texts
-    monkeypatch.setattr(protobuf_compiler, "_OUTPUTS_BYTES_MAX", 20_000)
-    parse(SchemaType.PROTOBUF, EDITION, {})
-    assert len(protobuf_compiler._outputs) == 1
+
+
+def test_the_cache_drops_what_was_used_least_recently_and_keeps_the_newest() -> None:
+    cache = LruCache[str](10)
+    for key in "aab":
+        cache.put(key, key, 5)
+    assert cache.get("a") == "a"
+    cache.put("c", "c", 5)
+    assert [*cache.entries] == ["a", "c"]
+    cache.put("d", "d", 11)
+    assert [*cache.entries] == ["d"]
 
 
 def test_protoc_is_stopped_at_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
