@@ -247,7 +247,7 @@ class Commands:
 
     async def _launch(self, processes: Sequence[ServerProcess]) -> None:
         """Start those that neither run nor are being started."""
-        idle = [each for each in processes if not each.has_process and each.state != "starting"]
+        idle = [each for each in processes if not each.is_active]
         await asyncio.gather(*map(self._supervisor.launch, idle))
 
     async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:

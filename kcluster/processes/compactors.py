@@ -22,6 +22,7 @@ import msgspec
 
 from kcluster.processes.server import ServerArguments
 from kcluster.processes.spawner import Spawner
+from kcluster.processes.waiting import Waiting
 from kcluster.processes.zygote import ENTRIES
 
 EXIT_NOT_STARTED = 71
@@ -52,7 +53,6 @@ class Compactors:
         number, status)` is called when one has ended; `status` is an exit code, or minus the number
         of the signal that ended it."""
         self._spawner = spawner
-        self._loop = loop
         self._begin = begin
         self._ended = ended
         self._at_once = at_once
@@ -61,7 +61,7 @@ class Compactors:
         self._running: dict[int, Compactor] = {}
         self._last: dict[int, tuple[int, int, int]] = {}
         """By broker id: the (incarnation, job number, status) of the last one that ended."""
-        self._waiters: list[asyncio.Future[None]] = []
+        self._waiting = Waiting(loop)
 
     def request(self, id: int, incarnation: int, number: int) -> None:
         """A broker requests the job. It repeats the request until it receives the outcome."""
@@ -109,10 +109,8 @@ class Compactors:
     async def wait_ended(self, ids: Iterable[int]) -> None:
         """Wait until the compactors of these brokers have ended."""
         ids = list(ids)
-        while any(id in self._running for id in ids):
-            changed: asyncio.Future[None] = self._loop.create_future()
-            self._waiters.append(changed)
-            await changed
+        while running := [id for id in ids if id in self._running]:
+            await self._waiting.wait(running, None)
 
     def _died(self, id: int, compactor: Compactor, status: int) -> None:
         code = os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL
@@ -123,7 +121,4 @@ class Compactors:
         self._last[id] = compactor.incarnation, compactor.number, code
         self._ended(id, compactor.incarnation, compactor.number, code)
         self._next()
-        waiters, self._waiters = self._waiters, []
-        for waiter in waiters:
-            if not waiter.done():
-                waiter.set_result(None)
+        self._waiting.changed(id)

@@ -137,16 +137,11 @@ class Faults:
 
     async def confirmed(self) -> None:
         """Wait until all running processes carry out their present faults, or CONFIRM_MS."""
-        deadline = now_ms() + CONFIRM_MS
-        while waiting := [
-            id
-            for id, process in self._processes.items()
-            if process.state == "running"
-            and process.faults is not None
-            and process.faults.revision > process.faults_set
-        ]:
-            if not await self._waiting.wait(waiting, deadline):
-                return
+        await self._waiting.wait_for_all(
+            self._processes.values(),
+            lambda p: p.state != "running" or p.faults is None or p.faults_set >= p.faults.revision,
+            now_ms() + CONFIRM_MS,
+        )
 
 
 def _fields(shown: ActiveFault) -> Fields:

@@ -85,6 +85,11 @@ class ServerProcess(msgspec.Struct):
     def has_process(self) -> bool:
         return self.pid != 0
 
+    @property
+    def is_active(self) -> bool:
+        """Whether the process exists or is being created."""
+        return self.has_process or self.state == "starting"
+
     def launched(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
         assert not self.has_process, "the previous process has not ended"
         self.incarnation = incarnation

@@ -92,17 +92,17 @@ class Snapshots:
     async def _await_started(self, deadline: int) -> None:
         """Wait until no process is starting. The pid of a new one may not be known yet."""
         supervisor = self._supervisor
-        while starting := [
-            id
-            for id, process in supervisor.processes.items()
-            if process.state == "starting" or (process.state == "running" and not process.pid)
-        ]:
-            if not await supervisor.waiting.wait(starting, deadline):
-                raise UsageError(
-                    f"{process_name(starting[0])} is still starting",
-                    "a snapshot is saved when no process is starting",
-                    f"kcluster status -c {supervisor.workdir.cluster.name}",
-                )
+        processes = supervisor.processes.values()
+        if starting := await supervisor.waiting.wait_for_all(
+            processes,
+            lambda p: p.state != "starting" and (p.state != "running" or p.has_process),
+            deadline,
+        ):
+            raise UsageError(
+                f"{process_name(starting[0])} is still starting",
+                "a snapshot is saved when no process is starting",
+                f"kcluster status -c {supervisor.workdir.cluster.name}",
+            )
 
     async def _seal(self) -> None:
         """Have the brokers begin new segments where much would have to be copied."""
@@ -114,14 +114,9 @@ class Snapshots:
             if id != COORDINATOR and process.state == "running"
         ]
         supervisor.send([process.id for process in brokers], Seal(self._seals, SEALED_BYTES_MIN))
-        deadline = now_ms() + SEAL_MS
-        while waiting := [
-            process.id
-            for process in brokers
-            if process.has_process and process.sealed < self._seals
-        ]:
-            if not await supervisor.waiting.wait(waiting, deadline):
-                return
+        await supervisor.waiting.wait_for_all(
+            brokers, lambda p: not p.has_process or p.sealed >= self._seals, now_ms() + SEAL_MS
+        )
 
     @contextlib.contextmanager
     def _standing_still(self) -> Iterator[None]:
@@ -149,7 +144,7 @@ class Snapshots:
         supervisor = self._supervisor
         directory = supervisor.workdir.directory
         snapshot = files.find_snapshot(directory, name)
-        ended = [id for id, process in supervisor.processes.items() if not _is_there(process)]
+        ended = [id for id, process in supervisor.processes.items() if not process.is_active]
         try:
             files.prepare(directory, snapshot, platform.boot_id())
             supervisor.phase = "starting"  # so that no process is restarted
@@ -176,7 +171,7 @@ class Snapshots:
             supervisor.cancel_restart(id)
         if supervisor.registry is not None:
             await supervisor.registry.kill()
-        while running := [id for id, process in supervisor.processes.items() if _is_there(process)]:
+        while running := [id for id, process in supervisor.processes.items() if process.is_active]:
             for id in running:
                 supervisor.processes[id].commanded_end = "killed"
                 supervisor.signal(supervisor.processes[id], signal.SIGKILL)
@@ -194,10 +189,6 @@ class Snapshots:
             supervisor.processes[id] = ServerProcess(id)
         for id in supervisor.processes.keys() - wanted - {COORDINATOR}:
             supervisor.remove(id)
-
-
-def _is_there(process: ServerProcess) -> bool:
-    return process.has_process or process.state == "starting"
 
 
 def _failed(what: str, error: Exception) -> UsageError:

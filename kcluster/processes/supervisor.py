@@ -261,8 +261,7 @@ class Supervisor:
     def _process_ended(self, process: ServerProcess, incarnation: int, status: int) -> None:
         """A process has ended. The other processes are told before anything else."""
         process.ended_ns = time.monotonic_ns()
-        if handle := self._resumes.pop(process.id, None):
-            handle.cancel()
+        self._cancel_resume(process.id)
         others = [other for other in self.processes.values() if other is not process]
         delay_ms = process.process_ended(status, self.workdir.cluster.restart, now_ms(), wall_ms())
         if self.phase != "stopping":
@@ -293,11 +292,15 @@ class Supervisor:
     async def _start_again(self, id: int) -> None:
         self._restarts.pop(id, None)
         process = self.processes[id]
-        if not process.has_process and process.state != "starting" and self.phase == "up":
+        if not process.is_active and self.phase == "up":
             await self.launch(process)
 
     def cancel_restart(self, id: int) -> None:
         if handle := self._restarts.pop(id, None):
+            handle.cancel()
+
+    def _cancel_resume(self, id: int) -> None:
+        if handle := self._resumes.pop(id, None):
             handle.cancel()
 
     async def ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
@@ -306,9 +309,7 @@ class Supervisor:
         at least every `patience_ms`."""
         start = process.starts
         while not (process.starts == start and process.was_ready):
-            if process.starts != start or process.state in (
-                "failed", "killed", "stopped",
-            ):  # fmt: skip
+            if process.starts != start or process.state in ("failed", "killed", "stopped"):
                 raise StartFailed(process, await self._reason(process))
             if process.recovered is not None:
                 deadline = max(deadline, process.moved_ms + patience_ms)
@@ -318,24 +319,15 @@ class Supervisor:
     async def _reason(self, process: ServerProcess) -> str:
         """Why a process has ended. Its own message about that may arrive after the kernel has
         reported the end."""
-        deadline = now_ms() + REASON_MS
-        while process.state == "failed" and not process.failure:
-            if not await self.waiting.wait([process.id], deadline):
-                break
+        await self.waiting.wait_for_all(
+            [process], lambda p: p.state != "failed" or bool(p.failure), now_ms() + REASON_MS
+        )
         return process.failure or process.last_end
 
     async def wait_ended(self, ids: Iterable[int], deadline: int | None = None) -> bool:
         """Wait until none of these processes runs. False when the deadline came first."""
-        ids = list(ids)
-
-        def is_there(id: int) -> bool:
-            process = self.processes.get(id)  # None when it was removed in the meantime
-            return process is not None and (process.has_process or process.state == "starting")
-
-        while any(map(is_there, ids)):
-            if not await self.waiting.wait(ids, deadline):
-                return False
-        return True
+        processes = [self.processes[id] for id in ids if id in self.processes]
+        return not await self.waiting.wait_for_all(processes, lambda p: not p.is_active, deadline)
 
     def signal(self, process: ServerProcess, number: int) -> None:
         """Send a signal, if the process runs. No other program gets its pid before it is reaped. A
@@ -353,8 +345,7 @@ class Supervisor:
     async def _lose_power(self, process: ServerProcess) -> None:
         from kcluster.processes.power_failure import lose_power  # noqa: PLC0415 - rarely needed
 
-        while process.has_process:
-            await self.waiting.wait([process.id], None)
+        await self.waiting.wait_for_all([process], lambda p: not p.has_process)
         await self.compactors.wait_ended([process.id])
         try:
             lost = await asyncio.to_thread(lose_power, self.workdir.data_dir(process.id), Random())
@@ -390,8 +381,7 @@ class Supervisor:
         self.announce()
 
     def pause(self, process: ServerProcess, for_ms: int | None) -> None:
-        if handle := self._resumes.pop(process.id, None):
-            handle.cancel()
+        self._cancel_resume(process.id)
         self.signal(process, signal.SIGSTOP)
         process.enter("paused", wall_ms())
         until = f" for {for_ms} ms" if for_ms is not None else ""
@@ -405,8 +395,7 @@ class Supervisor:
             )
 
     def resume(self, process: ServerProcess) -> None:
-        if handle := self._resumes.pop(process.id, None):
-            handle.cancel()
+        self._cancel_resume(process.id)
         self.signal(process, signal.SIGCONT)
         if process.state == "paused":
             self.record_event("chaos", "Resumed", "SIGCONT sent", process)
@@ -463,8 +452,6 @@ class Supervisor:
             case Failed(_, incarnation, reason) if process and process.incarnation == incarnation:
                 process.failure = reason
                 self.waiting.changed(process.id)
-            case _:
-                pass
 
     def send(self, ids: Iterable[int], message: Message) -> None:
         self.bus.send([Send(id, message) for id in ids if self.processes[id].endpoint])

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable
+
+from kcluster.processes.server_process import ServerProcess
 
 
 class Waiting:
@@ -30,6 +32,19 @@ class Waiting:
             for waiters in lists:
                 with contextlib.suppress(ValueError):
                     waiters.remove(changed)
+
+    async def wait_for_all(
+        self,
+        processes: Collection[ServerProcess],
+        is_done: Callable[[ServerProcess], bool],
+        deadline: int | None = None,
+    ) -> list[int]:
+        """Wait until `is_done` holds for all processes. Returns the ids of those for which it did
+        not hold when the deadline came."""
+        while pending := [process.id for process in processes if not is_done(process)]:
+            if not await self.wait(pending, deadline):
+                break
+        return pending
 
     def changed(self, id: int) -> None:
         """Wake up all that wait for a change of this process."""
