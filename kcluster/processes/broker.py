@@ -97,13 +97,7 @@ def run(arguments: ServerArguments) -> int:
         with recovering.report_progress(world.disk, data_dir, report):
             core.start(turn)
 
-    code = runtime.run(
-        core,
-        begin=start,
-        stood_still_ms=settings.int("broker.session.timeout.ms"),
-    )
-    runtime.close()
-    return code
+    return runtime.run(core, begin=start, stood_still_ms=settings.int("broker.session.timeout.ms"))
 
 
 def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:

@@ -7,6 +7,7 @@ runs or not.
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Sequence
 
 from kcluster.errors import InvalidInput, UsageError
@@ -232,7 +233,5 @@ class BrokerPorts:
 
 def _rack_for_another(brokers: Sequence[BrokerEntry]) -> str:
     """The rack with the fewest brokers, or the first one of several."""
-    counts: dict[str, int] = {}
-    for broker in brokers:
-        counts[broker.rack] = counts.get(broker.rack, 0) + 1
+    counts = Counter(broker.rack for broker in brokers)
     return min(counts, key=counts.__getitem__, default="")

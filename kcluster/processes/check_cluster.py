@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import time
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from kcluster.processes.sockets import left_by_older_versions
 from kcluster.processes.workdir import (
     ClusterFile,
     holder,
+    is_locked,
     list_clusters,
     locate,
     process_name,
@@ -26,7 +26,6 @@ from kcluster.processes.workdir import (
 )  # fmt: skip
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, data_missing, is_data_missing, security_dir
-from kcluster.world import platform
 
 
 def check_cluster(name: str) -> Iterator[Finding]:
@@ -118,16 +117,11 @@ def _check_stopped(name: str, directory: Path, known: ClusterFile) -> Iterator[F
         yield Finding(what, OK, f"stopped, {counted(len(known.brokers), 'broker')}, in {directory}")
     for id in (COORDINATOR, *(broker.id for broker in known.brokers)):
         place = directory / process_name(id)
-        if not place.is_dir():
-            continue
-        fd = platform.lock_directory(place)
-        if fd is not None:
-            os.close(fd)
-            continue
-        pid = holder(place)
-        who = f"pid {pid}" if pid else "a process"
-        text = f"{place} is locked by {who}, although its supervisor has ended"
-        yield Finding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
+        if is_locked(place):
+            pid = holder(place)
+            who = f"pid {pid}" if pid else "a process"
+            text = f"{place} is locked by {who}, although its supervisor has ended"
+            yield Finding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
     try:
         check_hosts(known)
     except UsageError as error:

@@ -45,15 +45,12 @@ class Commands:
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._events: deque[ClusterEvent] = deque(maxlen=EVENTS_KEPT)
-        self._on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
+        self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
         self._snapshots = Snapshots(supervisor)
         self._clock = ClockCommands(supervisor, self.events_after)
         self.ended = asyncio.Event()
         supervisor.on_events = self._happened
         supervisor.faults.on_over = lambda number: supervisor.spawn(self._fault_over(number))
-
-    def on_events(self, callback: Callable[[Sequence[ClusterEvent]], None]) -> None:
-        self._on_events = callback
 
     def events_after(self, seq: int) -> list[ClusterEvent]:
         """Events with a higher sequence number, as far as they are in memory."""
@@ -61,7 +58,7 @@ class Commands:
 
     def _happened(self, events: Sequence[ClusterEvent]) -> None:
         self._events.extend(events)
-        self._on_events(events)
+        self.on_events(events)
 
     async def carry_out(self, command: c.Command) -> c.Answer:
         """The method of a command refuses it by raising UsageError."""
@@ -188,7 +185,7 @@ class Commands:
         finally:
             supervisor.faults.end([fault.number], "FaultEnded", "ended with the kill")
             for process in paused:
-                self._wake(process)
+                self._resume_if_paused(process)
 
     async def _signal(self, command: c.Kill) -> c.Done:
         supervisor = self._supervisor
@@ -262,7 +259,7 @@ class Commands:
         for id in alive:
             process = supervisor.processes[id]
             process.commanded_end = "stopped"
-            self._wake(process)
+            self._resume_if_paused(process)
             moments.append(_moment("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
             supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
@@ -283,7 +280,7 @@ class Commands:
     def _resume(self, command: c.Resume) -> c.Done:
         processes = self._living(command.ids)
         for process in processes:
-            self._wake(process)
+            self._resume_if_paused(process)
         return c.Done(command.ids, [_moment("resumed", process) for process in processes])
 
     async def _set_fault(self, command: c.SetFault) -> c.Done:
@@ -358,17 +355,15 @@ class Commands:
         held = await supervisor.metadata.replicas_of(command.ids, now_ms() + command.timeout_ms)
         if held is None or held:
             named = ", ".join(map(str, command.ids))
-            why = (
-                f"it still has a replica of {held[0]}"
-                if held
-                else "the coordinator does not answer"
-            )
+            why = "the coordinator does not answer"
+            if held:
+                why = f"it still has a replica of {held[0]}"
             raise UsageError(f"broker {named} cannot be removed", why, self._hint("status"))
         for id in command.ids:
             supervisor.remove(id)
         return done
 
-    def _wake(self, process: ServerProcess) -> None:
+    def _resume_if_paused(self, process: ServerProcess) -> None:
         if process.state == "paused":
             self._supervisor.resume(process)
 

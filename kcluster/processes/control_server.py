@@ -64,7 +64,7 @@ class ControlServer:
         self._followers: dict[bytes, _Follower] = {}
         self._watchers: dict[bytes, _Follower] = {}
         self._watch_handle: asyncio.TimerHandle | None = None
-        commands.on_events(self._send_events)
+        commands.on_events = self._send_events
         self._decoder = msgspec.msgpack.Decoder(c.Asked)
         self._encoder = msgspec.msgpack.Encoder()
         self._fd: int = self._socket.getsockopt(zmq.FD)  # type: ignore[assignment]
@@ -93,13 +93,12 @@ class ControlServer:
                 continue  # not from a client of kcluster
             if isinstance(request.command, c.Follow):
                 self._follow(identity, request.number, request.command)
-                continue
-            if isinstance(request.command, c.Watch):
+            elif isinstance(request.command, c.Watch):
                 self._watch(identity, request.number, request.command)
-                continue
-            task = self._loop.create_task(self._answer(identity, request))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            else:
+                task = self._loop.create_task(self._answer(identity, request))
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
 
     def _follow(self, identity: bytes, number: int, command: c.Follow) -> None:
         """Add a follower or extend its lease. It receives the events that it has missed."""

@@ -29,13 +29,8 @@ def run(arguments: ServerArguments) -> int:
         from kcluster.processes import first_user  # noqa: PLC0415 - most clusters have no sign-in
 
         core.first_users = lambda image: first_user.missing(image, Path(arguments.security_dir))
-    code = runtime.run(
-        core,
-        begin=lambda turn: None,  # the first turn loads the metadata log
-        stood_still_ms=unnoticed_ms(settings),
-    )
-    runtime.close()
-    return code
+    # The first turn loads the metadata log, so there is nothing to begin with.
+    return runtime.run(core, begin=lambda turn: None, stood_still_ms=unnoticed_ms(settings))
 
 
 def unnoticed_ms(settings: Settings) -> int:

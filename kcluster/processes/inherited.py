@@ -43,3 +43,12 @@ def lift_restrictions() -> None:
         with contextlib.suppress(OSError, ValueError):
             hard = resource.getrlimit(limit)[1]
             resource.setrlimit(limit, (hard, hard))
+
+
+def close_input_and_output() -> None:
+    """Replace standard input and output by /dev/null. A program that reads the output to its end
+    then continues."""
+    null = os.open(os.devnull, os.O_RDWR)
+    os.dup2(null, 0)
+    os.dup2(null, 1)
+    os.close(null)

@@ -43,7 +43,7 @@ class Journal:
     def __init__(self, directory: Path, first_id: int, *, file_bytes: int = FILE_BYTES) -> None:
         """`first_id` is the number at which the broker ids of the cluster begin."""
         self._first_id = first_id
-        self.next_seq = _last_seq(directory) + 1
+        self.next_seq = 1 + max((event.seq for event in last_events(directory, 1)), default=0)
         self._all = _FilePair(directory, FILES, file_bytes)
         self._lasting = _FilePair(directory, LASTING_FILES, min(file_bytes, LASTING_FILE_BYTES))
 
@@ -65,7 +65,7 @@ class _FilePair:
         self._older, self._path = (directory / name for name in names)
         self._file_bytes = file_bytes
         self._open()
-        if self._size and not self._ends_with_a_line():
+        if self._size and os.pread(self._fd, 1, self._size - 1) != b"\n":  # a line was cut short
             os.write(self._fd, b"\n")
 
     def append(self, data: bytes) -> None:
@@ -85,9 +85,6 @@ class _FilePair:
         self._fd = os.open(self._path, flags, 0o644)
         self._size = os.fstat(self._fd).st_size
 
-    def _ends_with_a_line(self) -> bool:
-        return os.pread(self._fd, 1, self._size - 1) == b"\n"
-
     def _turn_over(self) -> None:
         try:
             self._path.replace(self._older)
@@ -95,12 +92,6 @@ class _FilePair:
             self._open()
         except OSError:
             self._size = 0
-
-
-def _last_seq(directory: Path) -> int:
-    """The last sequence number, or 0."""
-    last = last_events(directory, 1)
-    return last[0].seq if last else 0
 
 
 def last_events(directory: Path, count: int) -> list[ClusterEvent]:

@@ -52,10 +52,7 @@ class MetadataRequests:
     async def replicas_of(self, ids: Sequence[int], deadline: int) -> list[str] | None:
         """The partitions with a replica on one of these brokers. None when the coordinator does not
         answer."""
-        while True:
-            image = await self._image(min(deadline, now_ms() + ASK_AGAIN_MS))
-            if image is not None:
-                break
+        while (image := await self._image(min(deadline, now_ms() + ASK_AGAIN_MS))) is None:
             if now_ms() >= deadline:
                 return None
         return [

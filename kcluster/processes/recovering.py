@@ -17,8 +17,6 @@ from kcluster.world.disk import RealDisk
 REPORT_S = 0.25
 """The time before the first message and between messages. Most starts are faster than that."""
 
-LOG = ".log"
-
 
 class RecoveryProgress:
     """The progress of one start. `report` is called with the bytes of segments that are recovered,
@@ -52,7 +50,7 @@ class RecoveryProgress:
         self._report(self._done, self._total)
 
     def _measure(self) -> None:
-        for path in sorted(self._directory.glob(f"*/*{LOG}")):
+        for path in sorted(self._directory.glob("*/*.log")):
             self._begins[str(path.relative_to(self._directory))] = self._total
             self._total += path.stat().st_size
 

@@ -108,10 +108,14 @@ class ServerRuntime:
 
     def __init__(self, arguments: ServerArguments) -> None:
         self.arguments = arguments
-        lock = platform.lock_directory(_made(arguments))
+        directory = Path(arguments.data_dir)
+        directory.mkdir(parents=True, exist_ok=True)
+        if arguments.id == COORDINATOR:
+            make_private(directory)
+        lock = platform.lock_directory(directory)
         if lock is None:
             raise UsageError(f"{arguments.data_dir} is in use by another process")
-        self._locks = lock, write_lock(Path(arguments.data_dir, "lock"))
+        self._locks = lock, write_lock(directory / "lock")
         self.loop = new_loop()
         self.log = TraceLog(arguments.log_path)
         self.bus = Bus(
@@ -132,9 +136,6 @@ class ServerRuntime:
             self.world.disk.follow_failpoints()
         self.world.on_traces = self._send_traces
         self.bus.on_faults = self._set_faults
-        self.is_clean = False
-        """Whether the core has stopped by itself."""
-        self._exit_code = 0
         self._driver: TurnDriver | None = None
 
     @property
@@ -156,13 +157,13 @@ class ServerRuntime:
         begin: Callable[[Turn], None] | None,
         stood_still_ms: int,
     ) -> int:
-        """Run the core until it has stopped or failed, and return the exit code."""
+        """Run the core until it has stopped, close the files and sockets, and return the exit code.
+        A failure of the core ends the process at once."""
         arguments = self.arguments
         self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.endpoint))
 
         def after_turn() -> None:
             if core.has_stopped:
-                self.is_clean = True
                 self.loop.stop()
 
         driver = TurnDriver(
@@ -180,14 +181,12 @@ class ServerRuntime:
         if arguments.is_portable:
             self.loop.call_later(PARENT_POLL_S, self._look_for_parent)
         TurnDriver.freeze()
-        if not self.is_clean:
+        if not core.has_stopped:
             self.loop.run_forever()
         driver.stop()
-        return self._exit_code
-
-    def close(self) -> None:
         self.world.close()
         self.log.close()
+        return 0
 
     def send_to_supervisor(self, message: Bound | Failed | Recovering | FaultsSet) -> None:
         self.bus.send([Send(SUPERVISOR, message)])
@@ -205,9 +204,7 @@ class ServerRuntime:
 
     def _stop_asked(self) -> None:
         """SIGTERM causes a controlled shutdown, as the message `Stop` of the supervisor does."""
-        assert self._driver is not None
-        event: Event = Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True))
-        self._driver.post(event)
+        self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
 
     def _bug(self, error: BaseException) -> None:
         """An unexpected error: report it and exit at once. Acknowledged records are on disk
@@ -263,12 +260,3 @@ def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
     # This process will not keep the file, so a later one must not use it.
     Path(arguments.data_dir, SYNCED_FILE).unlink(missing_ok=True)
     return RealDisk
-
-
-def _made(arguments: ServerArguments) -> str:
-    """The data directory of this process, which is created if it is missing."""
-    directory = Path(arguments.data_dir)
-    directory.mkdir(parents=True, exist_ok=True)
-    if arguments.id == COORDINATOR:
-        make_private(directory)
-    return arguments.data_dir

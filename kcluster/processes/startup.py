@@ -27,6 +27,7 @@ from kcluster.processes import certificates
 from kcluster.processes.commands import Commands
 from kcluster.processes.control_server import ControlServer
 from kcluster.processes.deletion_watch import DeletionWatch
+from kcluster.processes.inherited import close_input_and_output
 from kcluster.processes.links import InUse
 from kcluster.processes.listeners import checked_listeners, listen_as_asked, notes
 from kcluster.processes.server_process import ServerProcess
@@ -88,13 +89,6 @@ class Starter:
         if process.recovered is not None:
             done, total = process.recovered
             self.write(c.Progress("recovering", process.id, done_bytes=done, total_bytes=total))
-
-    def hang_up(self) -> None:
-        """Close our output, so that a starter that reads to its end goes on."""
-        null = os.open(os.devnull, os.O_RDWR)
-        os.dup2(null, 0)
-        os.dup2(null, 1)
-        os.close(null)
 
 
 def _has_room() -> bool:
@@ -289,14 +283,11 @@ def _other_number(up: c.Up, cluster: ClusterFile) -> str:
 
 
 def _differences(up: c.Up, cluster: ClusterFile) -> list[str]:
+    first_port = cluster.brokers[0].port if cluster.brokers else None
     pairs: list[tuple[str, object, object]] = [
         ("brokers", up.brokers, len(cluster.brokers)),
         ("first-id", up.first_id, cluster.first_id),
-        (
-            "port",
-            None if up.is_any_port else up.port,
-            cluster.brokers[0].port if cluster.brokers else None,
-        ),
+        ("port", None if up.is_any_port else up.port, first_port),
         ("host", up.host, cluster.host),
         ("advertise", up.advertise, cluster.advertise),
         ("containers", up.has_containers, cluster.has_containers),
@@ -385,7 +376,7 @@ async def _supervise(
     except asyncio.CancelledError:
         pass  # a request to stop came first, and `stops` carries it out
     if up.is_detached and refused is None:
-        starter.hang_up()
+        close_input_and_output()
     await commands.ended.wait()
     deletion_watch.close()
     control.close()
@@ -437,13 +428,10 @@ class _StopRequests:
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
         if in_foreground:
             self._loop.add_reader(0, self._read_input)
-            self._watch_starter()
-
-    def _watch_starter(self) -> None:
-        """Notice the end of the starter although a child that it has forked keeps our standard
-        input open, as Python's `multiprocessing` does."""
-        if starter := os.getppid():  # 0 when it is outside of our container
-            PidWatch(self._loop, starter, lambda pid, status: self._stop())
+            # A child that the starter has forked may keep our standard input open, as with Python's
+            # `multiprocessing`. So the end of the starter's process is watched, too.
+            if starter := os.getppid():  # 0 when it is outside of our container
+                PidWatch(self._loop, starter, lambda pid, status: self._stop())
 
     def _read_input(self) -> None:
         data = os.read(0, 256)

@@ -176,11 +176,7 @@ class Workdir:
         deadline = time.monotonic() + SERVERS_END_S
         for id in (COORDINATOR, *(broker.id for broker in known.brokers)):
             data_dir = self.data_dir(id)
-            while data_dir.is_dir():
-                fd = platform.lock_directory(data_dir)
-                if fd is not None:
-                    os.close(fd)
-                    break
+            while is_locked(data_dir):
                 if time.monotonic() > deadline:
                     raise UsageError(
                         f"{data_dir} is in use",
@@ -338,13 +334,9 @@ class Workdir:
         racks: list[str] | None = None,
     ) -> None:
         """Set up `count` brokers: see `BrokerPorts.set_up`."""
+        is_copy = self.original is not None
         self._broker_ports.set_up(
-            self.cluster,
-            count,
-            port,
-            is_any_port=is_any_port,
-            wants_others=self.original is not None,
-            racks=racks,
+            self.cluster, count, port, is_any_port=is_any_port, wants_others=is_copy, racks=racks
         )
 
     def set_up_registry(self, *, is_any_port: bool) -> None:
@@ -407,6 +399,16 @@ def process_name(process_id: int) -> str:
 
 
 # --- small parts --------------------------------------------------------------------------
+
+
+def is_locked(data_dir: Path) -> bool:
+    """Whether a server process has locked this data directory."""
+    if not data_dir.is_dir():
+        return False
+    fd = platform.lock_directory(data_dir)
+    if fd is not None:
+        os.close(fd)
+    return fd is None
 
 
 def _lock(name: str, directory: Path) -> int:

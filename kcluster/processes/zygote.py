@@ -36,11 +36,12 @@ import time
 import traceback
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import msgspec
 
 from kcluster import interpreter
+from kcluster.processes.inherited import close_input_and_output
 from kcluster.processes.server import ServerArguments, leave
 from kcluster.world import platform
 from kcluster.world.turn_driver import EXIT_BUG
@@ -99,10 +100,7 @@ def run(channel: socket.socket, supervisor: int, entries: Sequence[str], *, is_g
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     # The starter reads the supervisor's output to its end, so the zygote must not keep it open.
-    null = os.open(os.devnull, os.O_RDWR)
-    os.dup2(null, 0)
-    os.dup2(null, 1)
-    os.close(null)
+    close_input_and_output()
     children = GuardedChildren(channel) if is_guard else OrphanedChildren(supervisor)
     try:
         _serve_requests(channel, children, list(entries))
@@ -256,29 +254,21 @@ def _become(start: Start) -> NoReturn:
 def start_interpreter(entry: str, arguments: ServerArguments) -> int:
     """Start a server that shares nothing with this process. The caller has to collect its exit
     status."""
+    command = interpreter.command(entry, msgspec.json.encode(arguments).decode())
     with Path(arguments.log_path).open("ab") as log:
-        process = subprocess.Popen(
-            interpreter.command(entry, msgspec.json.encode(arguments).decode()),
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-            env=interpreter.environment(),
-        )
-    process.returncode = 0  # `Popen` must not collect it
-    pid: int = process.pid
-    return pid
+        return _start_process(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def start_itself(channel: socket.socket, entries: Sequence[str]) -> int:
     """Start the guard as a new interpreter, when the supervisor may not fork it."""
-    process = subprocess.Popen(
-        interpreter.command(__name__, str(channel.fileno()), *entries),
-        env=interpreter.environment(),
-        pass_fds=[channel.fileno()],
-    )
+    command = interpreter.command(__name__, str(channel.fileno()), *entries)
+    return _start_process(command, pass_fds=[channel.fileno()])
+
+
+def _start_process(command: Sequence[str], **options: Any) -> int:
+    process = subprocess.Popen(command, env=interpreter.environment(), **options)
     process.returncode = 0  # `Popen` must not collect it
-    pid: int = process.pid
-    return pid
+    return process.pid
 
 
 def _redirect(log_path: str, *descriptors: int) -> None:

@@ -83,9 +83,7 @@ def run(arguments: ServerArguments) -> int:
         os._exit(3)
     runtime = ServerRuntime(arguments)
     core = ToyCore(runtime, arguments, manner)
-    code = runtime.run(core, begin=core.start, stood_still_ms=0)
-    runtime.close()
-    return code
+    return runtime.run(core, begin=core.start, stood_still_ms=0)
 
 
 if __name__ == "__main__":
