@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.model import COORDINATOR
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire import monitoring
 from kcluster.wire.security import ANONYMOUS
 
@@ -15,8 +14,7 @@ def connected_clients(
 
     kcluster's commands are not among them, because they use ZeroMQ. A broker that does not answer
     in time is left out. Raises UsageError when the supervisor does not answer."""
-    states = control.states()
-    running = [state for state in states if state.id != COORDINATOR and state.state == "running"]
+    running = running_brokers(control.states())
     found = {}
     for id, (answer, _) in sorted(servers.ask(running, monitoring.DescribeConnections).items()):
         assert isinstance(answer, monitoring.Connections)

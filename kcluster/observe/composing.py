@@ -38,7 +38,7 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire import bus, monitoring
 from kcluster.wire import control as c
 
@@ -93,15 +93,15 @@ def compose(
     """`reports` has an entry for each broker that has ever answered. `partitions` are those of the
     last snapshot, which saves work. Raises UsageError when an older version of kcluster has started
     the cluster: its coordinator has another id."""
-    states = [info.state for info in description.processes]
-    if all(state.id != COORDINATOR for state in states):
+    brokers = {info.state.id: info for info in description.processes}
+    coordinator = brokers.pop(COORDINATOR, None)
+    if coordinator is None:
         name = description.name
         raise UsageError(
             f"cluster {name} was started by an older version of kcluster",
             "this version can stop it and use its data, but not show its state",
             f"kcluster down -c {name} && kcluster up -c {name}",
         )
-    brokers = [state for state in states if state.id != COORDINATOR]
     now_ms = clock.time_ns() // 1_000_000
     partitions = partitions or Partitions()
     if image is not None:
@@ -113,22 +113,16 @@ def compose(
         for text in shortage_texts(id, report.counters.shortages)
     ]
     found = problems(description, image, partitions.counts, reports, shortages)
-    infos = {info.state.id: info for info in description.processes}
-    coordinator = infos[COORDINATOR]
-    unavailable = partitions.counts.offline > 0 or not any(
-        state.state == "running" for state in brokers
-    )
+    has_brokers = any(info.state.state == "running" for info in brokers.values())
+    unavailable = partitions.counts.offline > 0 or not has_brokers
+    registered = image.brokers if image is not None else {}
     return ClusterSnapshot(
         SCHEMA,
         description.name,
         "unavailable" if unavailable else "degraded" if found else "ok",
         found,
         image.cluster_id if image is not None else "",
-        ",".join(
-            address_text(info.host, info.port)
-            for info in description.processes
-            if info.state.id != COORDINATOR
-        ),
+        ",".join(address_text(info.host, info.port) for info in brokers.values()),
         description.directory,
         SupervisorStatus(description.supervisor_pid, description.rss_bytes, description.cpu_ms),
         CoordinatorStatus(
@@ -144,13 +138,8 @@ def compose(
             coordinator.last_end,
         ),
         [
-            _broker(
-                infos[state.id],
-                image.brokers.get(state.id) if image is not None else None,
-                reports.get(state.id),
-                partitions,
-            )
-            for state in brokers
+            _broker(info, registered.get(id), reports.get(id), partitions)
+            for id, info in brokers.items()
         ],
         partitions.statuses,
         now_ms - description.started_ms,
@@ -176,11 +165,8 @@ def _topic_settings(image: ClusterImage) -> dict[str, dict[str, str]]:
 def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
     """The metadata image of the coordinator. When that does not answer, the newest one of the
     brokers; None when nobody answers."""
-    running = [state for state in states if state.state == "running"]
-    for group in (
-        [state for state in running if state.id == COORDINATOR],
-        [state for state in running if state.id != COORDINATOR],
-    ):
+    coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
+    for group in (coordinator, running_brokers(states)):
         answers = servers.ask(group, monitoring.DescribeImage, QUESTION_MS)
         images = [
             (message.metadata_offset, payload)
@@ -205,7 +191,7 @@ def ask_broker_reports(
     servers: BusClient, states: list[bus.ProcessState]
 ) -> dict[int, BrokerReport]:
     """By broker id. Brokers that did not answer are left out."""
-    running = [state for state in states if state.id != COORDINATOR and state.state == "running"]
+    running = running_brokers(states)
     answers = servers.ask(running, monitoring.DescribeReplicas, QUESTION_MS)
     if late := [state for state in running if state.id not in answers]:
         # On a busy machine an answer may take longer. A missing answer is reported as a problem.

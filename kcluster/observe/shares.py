@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.core.rebalance_texts import offsets_text, span_text
-from kcluster.model import COORDINATOR, TopicPartition, member_name
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.model import TopicPartition, member_name
+from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
 
 ACQUIRED: Final = "acquired"
@@ -26,7 +26,7 @@ def in_flight(
 
     What a broker does not answer in time is left out. Raises UsageError when the supervisor does
     not answer."""
-    running = [s for s in control.states() if s.id != COORDINATOR and s.state == "running"]
+    running = running_brokers(control.states())
     answers = servers.ask(running, lambda number: DescribeShares(number, group))
     return newest(
         state

@@ -23,7 +23,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.model import COORDINATOR
 from kcluster.observe.composing import BrokerReport, Partitions, compose, image_of
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.supervisor_client.control import ANSWERS, ClientContext, lost, make_dealer
+from kcluster.supervisor_client.control import ANSWERS, ClientContext, ZmqClient, lost, make_dealer
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire import bus, monitoring
 from kcluster.wire import control as c
@@ -71,7 +71,7 @@ class _Source:
             return
 
 
-class Watch:
+class Watch(ZmqClient):
     """Follows one cluster. Only one thread may use it."""
 
     def __init__(
@@ -109,15 +109,6 @@ class Watch:
         self._partitions = Partitions()
         self._events: list[ClusterEvent] = []
         self._seen_s = 0.0
-
-    def __enter__(self) -> Watch:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        self._context.destroy(linger=0)
 
     def look(self) -> Update:
         """Return the next snapshot and events, one interval after the previous call, or at once

@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 
 from kcluster import clock
-from kcluster.model import COORDINATOR, TopicPartition, counted, time_text
-from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.model import TopicPartition, counted, time_text
+from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 
 PAUSE_S: Final = 0.05
@@ -64,11 +64,7 @@ def clean_up(
     partitions: dict[TopicPartition, CleanedPartition] = {}
     compactions: dict[tuple[int, TopicPartition], int] = {}
     while True:
-        running = [
-            state
-            for state in control.states()
-            if state.id != COORDINATOR and state.state == "running"
-        ]
+        running = running_brokers(control.states())
         left_ms = max(int((deadline - clock.monotonic()) * 1000), 1)
         answers = servers.ask(running, lambda number: CleanUp(number, list(topics)), left_ms)
         logs: dict[int, dict[TopicPartition, CleanedLog]] = {}

@@ -14,7 +14,7 @@ import itertools
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import msgspec
 import zmq
@@ -67,6 +67,26 @@ class ClientContext(zmq.Context[zmq.Socket[bytes]]):
         pass
 
 
+class ZmqClient:
+    """The base class of clients that own a ZeroMQ context. Use a client as a context manager, or
+    close it."""
+
+    _context: ClientContext
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._context.destroy(linger=0)
+
+
+def running_brokers(states: Iterable[bus.ProcessState]) -> list[bus.ProcessState]:
+    return [state for state in states if state.id != COORDINATOR and state.state == "running"]
+
+
 def make_dealer(context: zmq.Context[Any], endpoint: str) -> zmq.Socket[bytes]:
     socket: zmq.Socket[bytes] = context.socket(zmq.DEALER)
     socket.setsockopt(zmq.LINGER, 0)
@@ -82,9 +102,9 @@ ANSWERS: Final = msgspec.msgpack.Decoder(c.Answered)
 type at the same time."""
 
 
-class ControlClient:
-    """A connection to one supervisor. Use it as a context manager, or close it. Several threads can
-    send commands; each waits until that of the others are answered."""
+class ControlClient(ZmqClient):
+    """A connection to one supervisor. Several threads can send commands; each waits until the
+    commands of the others have their responses."""
 
     def __init__(self, endpoint: str, name: str = "", supervisor_pid: int | None = None) -> None:
         """With `supervisor_pid`, the client notices at once when that process is stopped."""
@@ -107,15 +127,6 @@ class ControlClient:
         self._context = ClientContext()
         self._lock = threading.RLock()
         vars(self).pop("_socket", None)
-
-    def __enter__(self) -> ControlClient:
-        return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        self._context.destroy(linger=0)
 
     def describe(self) -> c.Description:
         """The state of the cluster.
@@ -267,7 +278,7 @@ def _warn(processes: Iterable[bus.ProcessState]) -> None:
     logging.getLogger("kcluster.client").warning("still waiting: %s has not answered", ids)
 
 
-class BusClient:
+class BusClient(ZmqClient):
     """Connections to any number of server processes, which receive requests at the same time."""
 
     def __init__(self) -> None:
@@ -280,15 +291,6 @@ class BusClient:
     def forked(self) -> None:
         self._context = ClientContext()
         self._sockets = {}
-
-    def __enter__(self) -> BusClient:
-        return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        self._context.destroy(linger=0)
 
     def hang_up(self, process: bus.ProcessState) -> None:
         """Close the connection to a process. The next request opens a new one, whose answers do not

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kcluster.errors import NotRunning, RemoteProtocolError, TimedOut
-from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.control import BusClient, running_brokers
 from kcluster.wire import bus
 from kcluster.wire.apis import api_of
 from kcluster.wire.frame import parse_response_header, request_frame
@@ -66,9 +66,8 @@ def any_broker(
     states: Sequence[bus.ProcessState], servers: BusClient, name: str
 ) -> KafkaConnection:
     """A connection to one of the running brokers. Raises UsageError when there is none."""
-    for state in states:
-        if state.id >= 0 and state.state == "running":
-            return KafkaConnection(state, servers)
+    if running := running_brokers(states):
+        return KafkaConnection(running[0], servers)
     raise NotRunning(
         f"no broker of cluster {name} is running",
         "all are stopped, killed or paused",
