@@ -206,14 +206,7 @@ def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict
             }
     if topic == metadata_log.DIRECTORY.rpartition("-")[0]:
         return shown | _metadata(record)
-    elif topic == OFFSETS_TOPIC and record.key is not None and not is_control:
-        shown |= _group(record.key, record.value)
-    elif topic == TRANSACTIONS_TOPIC and record.key is not None:
-        shown |= _transaction(record.key, record.value)
-    elif topic == SHARE_STATE_TOPIC and record.key is not None:
-        shown |= _share_state(record.key, record.value)
-    else:
-        shown |= content_field("key", record.key) | content_field("value", record.value)
+    shown |= _key_and_value(record, None if is_control and topic == OFFSETS_TOPIC else topic)
     if record.headers:
         shown["headers"] = header_list(record.headers)
     return shown
@@ -241,44 +234,53 @@ def _metadata(record: Record) -> dict[str, Any]:
     return shown
 
 
-def _transaction(key: bytes, value: bytes | None) -> dict[str, Any]:
+def _key_and_value(record: Record, topic: str | None) -> dict[str, Any]:
+    """Decode a record of an internal topic. Other records, and those that cannot be decoded, are
+    shown as they are."""
+    plain = content_field("key", record.key) | content_field("value", record.value)
+    if topic not in _DECODERS or record.key is None:
+        return plain
     try:
-        id = transaction_records.decode_key(key)
-        if id is not None:
-            if value is None:
-                return {"transactional_id": id, "value": None}
-            content = transaction_records.decode_value(value)
-            state = State(content.transaction_status).title
-            return {"transactional_id": id, "state": state, "value": msgspec.to_builtins(content)}
+        return _DECODERS[topic](record.key, record.value) or plain
     except (CorruptLogError, ValueError) as error:
-        return {**content_field("key", key), **content_field("value", value), "problem": str(error)}
-    return content_field("key", key) | content_field("value", value)
+        return plain | {"problem": str(error)}
 
 
-def _share_state(key: bytes, value: bytes | None) -> dict[str, Any]:
+def _transaction(key: bytes, value: bytes | None) -> dict[str, Any] | None:
+    id = transaction_records.decode_key(key)
+    if id is None:
+        return None
+    if value is None:
+        return {"transactional_id": id, "value": None}
+    content = transaction_records.decode_value(value)
+    state = State(content.transaction_status).title
+    return {"transactional_id": id, "state": state, "value": msgspec.to_builtins(content)}
+
+
+def _share_state(key: bytes, value: bytes | None) -> dict[str, Any] | None:
     from kcluster.wire import share_state_records as stored  # noqa: PLC0415 - rarely needed
 
-    try:
-        found = stored.decode_key(key)
-        if found is not None:
-            shown_key = msgspec.to_builtins(found) | {"topic_id": topic_id_text(found.topic_id)}
-            if value is None:
-                return {"key": shown_key, "value": None}
-            content = msgspec.to_builtins(stored.decode_value(value))
-            for batch in content["state_batches"]:
-                batch["delivery_state"] = stored.DeliveryState(batch["delivery_state"]).name.lower()
-            return {"key": shown_key, "value": content}
-    except (CorruptLogError, ValueError) as error:
-        return {**content_field("key", key), **content_field("value", value), "problem": str(error)}
-    return content_field("key", key) | content_field("value", value)
+    decoded = stored.decode_key(key)
+    if decoded is None:
+        return None
+    shown_key = msgspec.to_builtins(decoded) | {"topic_id": topic_id_text(decoded.topic_id)}
+    content = None if value is None else msgspec.to_builtins(stored.decode_value(value))
+    for batch in content["state_batches"] if content else ():
+        batch["delivery_state"] = stored.DeliveryState(batch["delivery_state"]).name.lower()
+    return {"key": shown_key, "value": content}
 
 
-def _group(key: bytes, value: bytes | None) -> dict[str, Any]:
-    try:
-        found = group_records.decode_key(key)
-        if found is not None:
-            content = None if value is None else group_records.decode_value(found, value)
-            return {"key": msgspec.to_builtins(found), "value": msgspec.to_builtins(content)}
-    except CorruptLogError as error:
-        return {**content_field("key", key), **content_field("value", value), "problem": str(error)}
-    return content_field("key", key) | content_field("value", value)
+def _group(key: bytes, value: bytes | None) -> dict[str, Any] | None:
+    decoded = group_records.decode_key(key)
+    if decoded is None:
+        return None
+    content = None if value is None else group_records.decode_value(decoded, value)
+    return {"key": msgspec.to_builtins(decoded), "value": msgspec.to_builtins(content)}
+
+
+_DECODERS: Final = {
+    OFFSETS_TOPIC: _group,
+    TRANSACTIONS_TOPIC: _transaction,
+    SHARE_STATE_TOPIC: _share_state,
+}
+"""The decoder of each internal topic. It returns None for a kind of key that it does not know."""

@@ -7,7 +7,7 @@ missing: the index entries of an active segment are written at a checkpoint.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -97,30 +97,29 @@ def read_segments(
         size = files.size(path)
         if size < 0:
             continue
-        walk = _Walk(files, path, size, REAL_TIME if tp.topic in INTERNAL else clock)
-        for header in walk.headers():
-            walk.add(header)
-        last_timestamp = walk.last_timestamp if walk.last_timestamp >= 0 else None
+        totals = _Totals(REAL_TIME if tp.topic in INTERNAL else clock)
+        problem = _read_headers(files, path, size, totals.add)
+        last_timestamp = totals.last_timestamp if totals.last_timestamp >= 0 else None
         yield SegmentFile(
             tp.topic,
             tp.partition,
             broker,
             base_offset,
-            walk.last_offset,
-            walk.records,
-            walk.batches,
+            totals.last_offset,
+            totals.records,
+            totals.batches,
             size,
             _entries(files, sibling(path, INDEX), OFFSET_ENTRY_BYTES),
             _entries(files, sibling(path, TIME_INDEX), TIME_ENTRY_BYTES),
-            walk.first_timestamp if walk.first_timestamp >= 0 else None,
+            totals.first_timestamp if totals.first_timestamp >= 0 else None,
             last_timestamp,
             None
             if last_timestamp is None
-            else max(0, real_ms + clock.ahead_ms - walk.last_time_ms),
+            else max(0, real_ms + clock.ahead_ms - totals.last_time_ms),
             base_offset == bases[-1],
-            walk.epochs,
+            totals.epochs,
             str(own / path),
-            walk.problem,
+            problem,
         )
 
 
@@ -129,23 +128,18 @@ def _entries(files: ReadOnlyFiles, path: str, entry_bytes: int) -> int | None:
     return None if size < 0 else size // entry_bytes
 
 
-class _Walk:
-    """Reads the batch headers of a segment, and sums them up."""
+class _Totals(msgspec.Struct):
+    """The sums over the batch headers of a segment."""
 
-    def __init__(self, files: ReadOnlyFiles, path: str, size: int, clock: ClusterClock) -> None:
-        self._files = files
-        self._path = path
-        self._size = size
-        self._clock = clock
-        self.last_offset: int | None = None
-        self.records = 0
-        self.batches = 0
-        self.first_timestamp = -1
-        self.last_timestamp = -1
-        self.last_time_ms = -1
-        """When the newest record was written, by the cluster's clock."""
-        self.epochs: list[int] = []
-        self.problem = ""
+    clock: ClusterClock
+    last_offset: int | None = None
+    records: int = 0
+    batches: int = 0
+    first_timestamp: int = -1
+    last_timestamp: int = -1
+    last_time_ms: int = -1
+    """When the newest record was written, by the cluster's clock."""
+    epochs: list[int] = []
 
     def add(self, header: BatchHeader) -> None:
         if not self.batches:
@@ -156,33 +150,34 @@ class _Walk:
         time_ms = header.max_timestamp
         self.last_timestamp = max(self.last_timestamp, time_ms)
         if not header.is_log_append_time:
-            time_ms = self._clock.at(time_ms)
+            time_ms = self.clock.at(time_ms)
         self.last_time_ms = max(self.last_time_ms, time_ms)
         if self.epochs[-1:] != [header.leader_epoch]:
             self.epochs.append(header.leader_epoch)
 
-    def headers(self) -> Iterator[BatchHeader]:
-        position = 0
-        try:
-            while position < self._size:
-                want = min(READ_BYTES, self._size - position)
-                chunk = self._files.read(self._path, position, want)
-                before = position
-                for at, header in batches(chunk):
-                    yield header
-                    position = before + at + header.size
-                if position > before:
-                    continue
+
+def _read_headers(
+    files: ReadOnlyFiles, path: str, size: int, add: Callable[[BatchHeader], None]
+) -> str:
+    """Pass the header of each batch to `add`. Returns why the file cannot be read to its end, or an
+    empty text."""
+    position = 0
+    try:
+        while position < size:
+            chunk = files.read(path, position, min(READ_BYTES, size - position))
+            before = position
+            for at, header in batches(chunk):
+                add(header)
+                position = before + at + header.size
+            if position == before:
                 # The batch is larger than the chunk. Only its header is needed.
-                if len(chunk) < HEADER_BYTES:
-                    break
-                header = read_header(chunk)
-                if position + header.size > self._size:
-                    break
-                yield header
+                if (
+                    len(chunk) < HEADER_BYTES
+                    or position + (header := read_header(chunk)).size > size
+                ):
+                    return f"no whole batch at byte {position}"
+                add(header)
                 position += header.size
-        except RemoteProtocolError as error:
-            self.problem = f"{error} at byte {position}"
-            return
-        if position < self._size:
-            self.problem = f"no whole batch at byte {position}"
+    except RemoteProtocolError as error:
+        return f"{error} at byte {position}"
+    return ""

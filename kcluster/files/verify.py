@@ -29,6 +29,7 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
 from kcluster.files.checked_replica import CheckedReplica, Damage, ReadOnlyFiles, StoredBatch
+from kcluster.files.segments import data_dir
 from kcluster.files.verify_compacted import CompactedLog, differences
 from kcluster.files.verify_log import check_log
 from kcluster.model import COORDINATOR, TopicPartition
@@ -80,9 +81,6 @@ class Cluster(msgspec.Struct):
         settings, overrides = Settings(self.options), self.image.overrides
         settings.dynamic = overrides(BROKER_RESOURCE, "") | overrides(BROKER_RESOURCE, str(broker))
         return "compact" in settings.topic_text("cleanup.policy", overrides(TOPIC_RESOURCE, topic))
-
-    def data_dir(self, broker: int) -> Path:
-        return self.directory / f"broker-{broker}"
 
 
 class _Checked(NamedTuple):
@@ -170,7 +168,7 @@ def _replicas(
             is_in_sync, end = broker in state.isr, -1
             start = stored.get((broker, checkpoints.LOG_STARTS), {}).get(tp, 0)
             high_watermarks.append(stored.get((broker, checkpoints.HIGH_WATERMARKS), {}).get(tp, 0))
-        directory = cluster.data_dir(broker)
+        directory = data_dir(cluster.directory, broker)
         found.append(
             CheckedReplica(tp, broker, directory, directory.name, topic.id, is_in_sync, end, start)
         )
@@ -294,7 +292,7 @@ def _check_checkpoints(cluster: Cluster, report: Report) -> Checkpoints:
     """Check the checkpoint files, and return the offsets in those that are not damaged."""
     stored: Checkpoints = {}
     for broker in cluster.brokers:
-        directory = cluster.data_dir(broker)
+        directory = data_dir(cluster.directory, broker)
         for name in (
             checkpoints.RECOVERY_POINTS, checkpoints.HIGH_WATERMARKS, checkpoints.LOG_STARTS,
             checkpoints.FIRST_DIRTY,
@@ -305,10 +303,9 @@ def _check_checkpoints(cluster: Cluster, report: Report) -> Checkpoints:
             except CorruptLogError as error:
                 path = f"{directory.name}/{name}"
                 report.damage.append(Damage("", -1, broker, path, str(error)))
-        strays = [path.name for path in directory.glob("*-stray")]
         report.notes += [
-            f"{directory.name}/{name}: the metadata does not know this partition, so the broker has"
-            " set it aside"
-            for name in strays
+            f"{directory.name}/{path.name}: the metadata does not know this partition, so the"
+            " broker has set it aside"
+            for path in directory.glob("*-stray")
         ]
     return stored
