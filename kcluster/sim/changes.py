@@ -16,6 +16,7 @@ request that may delete records.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
 from random import Random
 from typing import Final, TypeVarTuple
 
@@ -88,31 +89,23 @@ REFUSALS: Final = {
 Ts = TypeVarTuple("Ts")
 
 
+@dataclass(eq=False)
 class Changes:
     """Runs the administrative changes of a simulation."""
 
-    def __init__(
-        self,
-        new_client: Callable[[str], SimClient],
-        deletions: Deletions,
-        random: Random,
-        *,
-        keys: int,
-        min_isr: int,
-    ) -> None:
-        self._new_client = new_client
-        self._deletions = deletions
-        self._random = random
-        self._keys = keys
-        self._min_isr = min_isr
-        self.clients: list[SimClient] = []
-        """The clients that have to stop with the load."""
-        self.readers: list[Consumer] = []
-        """The consumers of the current "brief" topic."""
-        self.labels: dict[TopicPartition, TopicId] = {}
-        """The topic id of each "brief" topic so far, by its name in the history."""
-        self.brief: TopicPartition | None = None
-        """The name of the current "brief" topic in the history."""
+    new_client: Callable[[str], SimClient]
+    deletions: Deletions
+    random: Random
+    keys: int
+    min_isr: int
+    clients: list[SimClient] = field(default_factory=list)
+    """The clients that have to stop with the load."""
+    readers: list[Consumer] = field(default_factory=list)
+    """The consumers of the current "brief" topic."""
+    labels: dict[TopicPartition, TopicId] = field(default_factory=dict)
+    """The topic id of each "brief" topic so far, by its name in the history."""
+    brief: TopicPartition | None = None
+    """The name of the current "brief" topic in the history."""
 
     def start(self, name: str, change: Callable[[SimClient, *Ts], Task], *arguments: *Ts) -> None:
         """Run one of the changes below, with a new client of this name and the arguments."""
@@ -120,7 +113,7 @@ class Changes:
         client.run_task(change(client, *arguments))
 
     def _client(self, name: str) -> SimClient:
-        client = self._new_client(name)
+        client = self.new_client(name)
         self.clients.append(client)
         return client
 
@@ -143,7 +136,7 @@ class Changes:
             self.readers.clear()
             yield from delete_topic(client, BRIEF, self.labels[label])
             client.deleted_topics |= {client.topic_ids.pop(BRIEF)}
-            yield Sleep(self._random.randint(0, 500))
+            yield Sleep(self.random.randint(0, 500))
 
     def _use_briefly(
         self, client: SimClient, tp: TopicPartition, label: TopicPartition
@@ -151,20 +144,20 @@ class Changes:
         """Write and read the "brief" topic. Returns False when the load ended before it was read to
         its end."""
         writers = []
-        for number in range(self._random.choice([1, 2])):
+        for number in range(self.random.choice([1, 2])):
             writer = self._client(f"p{number}/{label}")
             writer.topic_ids, writer.deleted_topics = dict(client.topic_ids), client.deleted_topics
             producer = Producer(
-                writer, tp, version=13, limit=self._random.randint(3, 40), pause_ms=(0, 100),
-                keys=self._keys, label=label,
+                writer, tp, version=13, limit=self.random.randint(3, 40), pause_ms=(0, 100),
+                keys=self.keys, label=label,
             )  # fmt: skip
             writer.run_task(producer.task())
             writers.append(writer)
-        reader = self._new_client(f"c/{label}")
+        reader = self.new_client(f"c/{label}")
         reader.topic_ids, reader.deleted_topics = dict(client.topic_ids), client.deleted_topics
         consumer = Consumer(
             reader, tp, version=13, label=label,
-            deleted=lambda tp: self._deletions.start(self.labels[label], tp.partition),
+            deleted=lambda tp: self.deletions.start(self.labels[label], tp.partition),
         )  # fmt: skip
         self.readers.append(consumer)
         reader.run_task(consumer.task())
@@ -189,19 +182,19 @@ class Changes:
             for index in range(2):
                 tp = TopicPartition(CHURN, index)
                 producer = Producer(
-                    client, tp, acks=1, is_idempotent=False, limit=20, keys=self._keys
+                    client, tp, acks=1, is_idempotent=False, limit=20, keys=self.keys
                 )
                 client.forget_leader(tp)
                 client.run_task(producer.task())
-            yield Sleep(self._random.randint(100, 3000))
+            yield Sleep(self.random.randint(100, 3000))
             yield from delete_topic(client, CHURN)
 
     def recreate_wide_topic(self, client: SimClient) -> Task:
         while not client.is_stopped:
             yield from create_topic(client, WIDE, BATCH, REPLICAS)
-            yield Sleep(self._random.randint(0, 2000))
+            yield Sleep(self.random.randint(0, 2000))
             yield from delete_topic(client, WIDE)
-            yield Sleep(self._random.randint(0, 2000))
+            yield Sleep(self.random.randint(0, 2000))
 
     # --- permanent topics -------------------------------------------------------------------
 
@@ -216,18 +209,17 @@ class Changes:
         grown()
 
     def configure(self, client: SimClient, topic: str) -> Task:
-        choice = self._random
         while not client.is_stopped:
-            yield Sleep(choice.randint(100, 3000))
-            name = choice.choice(["min.insync.replicas", *CONFIGS])
+            yield Sleep(self.random.randint(100, 3000))
+            name = self.random.choice(["min.insync.replicas", *CONFIGS])
             if name == "min.insync.replicas":
-                value: str | None = str(choice.randint(self._min_isr, REPLICAS))
+                value: str | None = str(self.random.randint(self.min_isr, REPLICAS))
             else:
-                value = choice.choice(CONFIGS[name])
+                value = self.random.choice(CONFIGS[name])
             if name == "retention.ms" and value is not None:
-                self._deletions.may_age(topic, int(value))
+                self.deletions.may_age(topic, int(value))
             if name == "retention.bytes" and value is not None:
-                self._deletions.may_outgrow(topic, int(value))
+                self.deletions.may_outgrow(topic, int(value))
             client.cluster.note(f"{topic}: {name}={value}")
             yield from alter_config(client, topic, name, value)
         # Restore the defaults, so that retention deletes nothing while the cluster converges.
@@ -236,18 +228,17 @@ class Changes:
 
     def limit(self, client: SimClient, clients: Callable[[], list[str]]) -> Task:
         """Change quotas again and again, and remove all of them at the end."""
-        choice = self._random
         given: dict[tuple[Entity, str], None] = {}
         while not client.is_stopped:
-            yield Sleep(choice.randint(100, 3000))
-            some_client = choice.choice(clients())
-            entity = choice.choice([
+            yield Sleep(self.random.randint(100, 3000))
+            some_client = self.random.choice(clients())
+            entity = self.random.choice([
                 entity_of(client_id=some_client), entity_of(client_id=some_client),
                 entity_of(client_id=None), entity_of(ANONYMOUS), entity_of(ANONYMOUS, None),
                 entity_of(None), entity_of(None, some_client),
             ])  # fmt: skip
-            key = choice.choice(list(QUOTAS))
-            value: float | None = choice.choice([*QUOTAS[key], None])
+            key = self.random.choice(list(QUOTAS))
+            value: float | None = self.random.choice([*QUOTAS[key], None])
             given[entity, key] = None
             client.cluster.note(f"{entity}: {key}={value}")
             yield from alter_quota(client, entity, key, value)
@@ -257,28 +248,26 @@ class Changes:
     def advance(self, client: SimClient) -> Task:
         """Move the clock of the cluster forward a few times. It stays less than a day ahead: later,
         brokers forget idempotent producers, and no longer recognise repeated batches."""
-        choice = self._random
         for _ in range(JUMPS):
-            yield Sleep(choice.randint(100, 5000))
+            yield Sleep(self.random.randint(100, 5000))
             if client.is_stopped:
                 break
-            client.cluster.advance(choice.choice(JUMP_LENGTHS_MS))
+            client.cluster.advance(self.random.choice(JUMP_LENGTHS_MS))
 
     def delete_records(
         self, client: SimClient, partitions: Callable[[], list[TopicPartition]]
     ) -> Task:
-        choice = self._random
         while not client.is_stopped:
-            yield Sleep(choice.randint(100, 2000))
-            tp = choice.choice(partitions())
+            yield Sleep(self.random.randint(100, 2000))
+            tp = self.random.choice(partitions())
             ends = [
                 sent.offset for sent in client.history.sends if sent.tp == tp and sent.outcome == OK
             ]
-            offset = choice.choice([-1, choice.randint(0, max(ends, default=0))])
+            offset = self.random.choice([-1, self.random.randint(0, max(ends, default=0))])
             leader = yield from client.find_leader(tp)
             if leader < 0:
                 return
-            self._deletions.ask(tp, offset)
+            self.deletions.ask(tp, offset)
             client.cluster.note(f"{tp}: delete records below {offset}")
             start = yield from delete_records(client, leader, tp, offset)
             if start >= 0:
@@ -291,21 +280,23 @@ class Changes:
     ) -> Task:
         """Reassign partitions with pauses of up to `pause_ms`. A partition never gets fewer
         replicas than min.insync.replicas."""
-        choice, brokers = self._random, client.cluster.broker_ids
+        brokers = client.cluster.broker_ids
         throttled: set[str] = set()
         while not client.is_stopped:
-            yield Sleep(choice.randint(10, pause_ms))
-            tp = choice.choice(partitions())
-            count = choice.choice([REPLICAS, REPLICAS, REPLICAS - 1, REPLICAS + 1])
-            count = min(max(count, self._min_isr), len(brokers))
-            replicas = None if choice.random() < CANCELS else choice.sample(brokers, count)
+            yield Sleep(self.random.randint(10, pause_ms))
+            tp = self.random.choice(partitions())
+            count = self.random.choice([REPLICAS, REPLICAS, REPLICAS - 1, REPLICAS + 1])
+            count = min(max(count, self.min_isr), len(brokers))
+            replicas = (
+                None if self.random.random() < CANCELS else self.random.sample(brokers, count)
+            )
             client.cluster.note(f"{tp}: reassign to {replicas}")
             error = yield from reassign(client, tp, replicas)
             client.cluster.note(f"{tp}: {error.name if error is not None else 'no answer'}")
             if error not in REFUSALS:
                 client.unexpected_errors.append(f"{tp}: reassignment to {replicas}: {error!r}")
-            if choice.random() < THROTTLES:
-                rate = choice.choice(RATES)
+            if self.random.random() < THROTTLES:
+                rate = self.random.choice(RATES)
                 client.cluster.note(f"{tp.topic}: throttle {rate}")
                 throttled.add(tp.topic)
                 yield from throttle(client, [tp.topic], rate)

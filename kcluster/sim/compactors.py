@@ -7,7 +7,7 @@ A compactor may be killed before any of its disk operations, alone or together w
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 
 from kcluster.core.log.compaction.cleaning import carry_out
@@ -32,26 +32,21 @@ class Compactor:
     random: Random
 
 
+@dataclass(eq=False)
 class Compactors:
     """The compactors of all brokers."""
 
-    def __init__(
-        self,
-        scheduler: Scheduler,
-        stream: Callable[[str], Random],
-        note: Callable[[str], None],
-        tell: Callable[[int, bus.Message], None],
-    ) -> None:
-        self.operation_us = (20, 400)
-        """How long a compactor needs for one disk operation and the work before it."""
-        self.running: dict[int, Compactor] = {}
-        """The running compactor of each broker."""
-        self._scheduler = scheduler
-        self._stream = stream
-        self._note = note
-        self._tell = tell
-        self._last: dict[int, tuple[int, int, int]] = {}
-        """For each broker, the last compactor that ended: (incarnation, number, exit status)."""
+    scheduler: Scheduler
+    stream: Callable[[str], Random]
+    note: Callable[[str], None]
+    tell: Callable[[int, bus.Message], None]
+    """Sends a message of the supervisor to a broker."""
+    operation_us: tuple[int, int] = (20, 400)
+    """How long a compactor needs for one disk operation and the work before it."""
+    running: dict[int, Compactor] = field(default_factory=dict)
+    """The running compactor of each broker."""
+    _last: dict[int, tuple[int, int, int]] = field(default_factory=dict)
+    """For each broker, the last compactor that ended: (incarnation, number, exit status)."""
 
     def start(self, process: Process, number: int) -> None:
         """Start compaction `number` of a broker. If it has ended already, its result is sent
@@ -59,12 +54,12 @@ class Compactors:
         id, incarnation = process.id, process.incarnation
         last = self._last.get(id)
         if last is not None and last[:2] == (incarnation, number):
-            self._tell(id, bus.CompactionEnded(number, last[2]))
+            self.tell(id, bus.CompactionEnded(number, last[2]))
         elif id not in self.running:
-            random = self._stream(f"compactor {id} {incarnation} {number}")
+            random = self.stream(f"compactor {id} {incarnation} {number}")
             compactor = Compactor(number, process, carry_out(process.disk), random)
             self.running[id] = compactor
-            self._note(f"compactor {id} starts on {number}")
+            self.note(f"compactor {id} starts on {number}")
             self._go_on(compactor)
 
     def reap(self, id: int) -> None:
@@ -75,12 +70,12 @@ class Compactors:
         """Kill the compactor of a broker, and not the broker."""
         compactor = self.running.get(id)
         if compactor is not None:
-            self._note(f"kill compactor {id}")
+            self.note(f"kill compactor {id}")
             self._end(compactor, KILLED_STATUS)
 
     def _go_on(self, compactor: Compactor) -> None:
         delay_us = draw(compactor.random, self.operation_us)
-        self._scheduler.after(delay_us, lambda: self._work(compactor))
+        self.scheduler.after(delay_us, lambda: self._work(compactor))
 
     def _work(self, compactor: Compactor) -> None:
         if self.running.get(compactor.process.id) is not compactor:
@@ -101,4 +96,4 @@ class Compactors:
         process = compactor.process
         del self.running[process.id]
         self._last[process.id] = process.incarnation, compactor.number, status
-        self._tell(process.id, bus.CompactionEnded(compactor.number, status))
+        self.tell(process.id, bus.CompactionEnded(compactor.number, status))

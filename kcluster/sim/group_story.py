@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Generator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.errors import ErrorCode
@@ -68,23 +68,18 @@ class Member:
     generation: int = -1
 
 
+@dataclass(eq=False)
 class GroupStory:
     """Carries out the group commands of a story."""
 
-    def __init__(
-        self,
-        new_client: Callable[[str], SimClient],
-        tell: Callable[[str], None],
-        finish: Callable[[SimClient, Task, str], None],
-    ) -> None:
-        self._new_client = new_client
-        self._tell = tell
-        self._finish = finish
-        self._members: dict[str, Member] = {}
+    new_client: Callable[[str], SimClient]
+    tell: Callable[[str], None]
+    finish: Callable[[SimClient, Task, str], None]
+    _members: dict[str, Member] = field(default_factory=dict)
 
     def _member(self, name: str) -> Member:
         if name not in self._members:
-            self._members[name] = Member(self._new_client(name))
+            self._members[name] = Member(self.new_client(name))
         return self._members[name]
 
     # --- finding the coordinator ----------------------------------------------------------
@@ -127,12 +122,12 @@ class GroupStory:
                     break
                 member.id = response.member_id
             if response.error_code:
-                self._tell(f"{name}: {ErrorCode(response.error_code).name}")
+                self.tell(f"{name}: {ErrorCode(response.error_code).name}")
                 return
             member.id, member.generation = response.member_id, response.generation_id
             others = ", ".join(named(each.member_id) for each in response.members)
             leads = f", leads {others}" if response.leader == response.member_id else ""
-            self._tell(
+            self.tell(
                 f"{name}: in generation {response.generation_id}, {response.protocol_name}{leads}"
             )
 
@@ -160,9 +155,9 @@ class GroupStory:
         def task() -> Task:
             response = yield from self._ask(member.client, group, request, 5)
             if response.error_code:
-                self._tell(f"{name}: {ErrorCode(response.error_code).name}")
+                self.tell(f"{name}: {ErrorCode(response.error_code).name}")
             else:
-                self._tell(f"{name}: has {response.assignment.decode() or 'nothing'}")
+                self.tell(f"{name}: has {response.assignment.decode() or 'nothing'}")
 
         member.client.run_task(task())
 
@@ -204,7 +199,7 @@ class GroupStory:
     def do_offset(self, words: list[str]) -> None:
         group, place = words
         tp = parse_partition(place)
-        client = self._new_client("reader")
+        client = self.new_client("reader")
         topic = OffsetFetchRequestTopics(name=tp.topic, partition_indexes=[tp.partition])
         wanted = OffsetFetchRequestGroup(group_id=group, topics=[topic])
 
@@ -212,19 +207,19 @@ class GroupStory:
             response = yield from self._ask(client, group, OffsetFetchRequest(groups=[wanted]), 9)
             [partition] = response.groups[0].topics[0].partitions
             offset = partition.committed_offset
-            self._tell(f"{group} {place}: {offset if offset >= 0 else 'nothing committed'}")
+            self.tell(f"{group} {place}: {offset if offset >= 0 else 'nothing committed'}")
 
-        self._finish(client, task(), "the coordinator has answered with the offset")
+        self.finish(client, task(), "the coordinator has answered with the offset")
 
     def _say(self, name: str, group: str, request: Message, version: int) -> None:
         def task() -> Task:
             response = yield from self._ask(client, group, request, version)
             error = error_of(response)
-            self._tell(f"{name}: {ErrorCode(error).name if error else 'ok'}")
+            self.tell(f"{name}: {ErrorCode(error).name if error else 'ok'}")
 
         # Use another connection, because a join of this member may still wait for its reply.
-        client = self._new_client(name)
-        self._finish(client, task(), "an answer")
+        client = self.new_client(name)
+        self.finish(client, task(), "an answer")
 
 
 def error_of(response: Any) -> int:

@@ -16,7 +16,7 @@ reduction to complements.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 
@@ -68,43 +68,34 @@ def shrink(
 
     Raises UsageError when the trial does not fail. One run in addition to `runs_max` confirms the
     result."""
-    return _Shrinking(trial, run, runs_max, tell).result()
+    first = run(trial)
+    if first.failure is None:
+        what = f"seed {trial.seed} does not fail"
+        raise UsageError(what, "there is nothing to shrink", "kcluster sim --seeds 100")
+    if not first.digest:
+        why = f"its simulation {first.failure.kinds[0]}, so its faults are not known"
+        raise UsageError(f"seed {trial.seed} cannot be shrunk", why, trial.command("--trace"))
+    kept = [fault.number for fault in first.fault_reports]
+    tell(Attempt(1, trial, len(kept), True))
+    return _Shrinking(trial, run, runs_max, tell, first.failure, trial.fault_ms, kept).result(first)
 
 
+@dataclass
 class _Shrinking:
-    def __init__(
-        self,
-        trial: Trial,
-        run: Callable[[Trial], Outcome],
-        runs_max: int,
-        tell: Callable[[Attempt], None],
-    ) -> None:
-        self._trial = trial
-        self._run = run
-        self._runs_max = runs_max
-        self._tell = tell
-        self.runs = 1
-        self.first = run(trial)
-        if self.first.failure is None:
-            raise UsageError(
-                f"seed {trial.seed} does not fail", "there is nothing to shrink",
-                "kcluster sim --seeds 100",
-            )  # fmt: skip
-        if not self.first.digest:
-            raise UsageError(
-                f"seed {trial.seed} cannot be shrunk",
-                f"its simulation {self.first.failure.kinds[0]}, so its faults are not known",
-                trial.command("--trace"),
-            )  # fmt: skip
-        self._target: Failure = self.first.failure
-        self.fault_ms = trial.fault_ms
-        self.kept = [fault.number for fault in self.first.fault_reports]
-        self._tell(Attempt(1, trial, len(self.kept), True))
-        self._failed: dict[tuple[int, tuple[int, ...]], list[int] | None] = {}
-        """For each run, by (fault phase, kept faults): the faults until the failure. None when
-        the run did not fail in the same way."""
+    trial: Trial
+    run: Callable[[Trial], Outcome]
+    runs_max: int
+    tell: Callable[[Attempt], None]
+    target: Failure
+    fault_ms: int
+    kept: list[int]
+    """`fault_ms` and the numbers of these faults make the shortest failing trial so far."""
+    runs: int = 1
+    _failed: dict[tuple[int, tuple[int, ...]], list[int] | None] = field(default_factory=dict)
+    """For each run, by (fault phase, kept faults): the faults until the failure. None when the run
+    did not fail in the same way."""
 
-    def result(self) -> Shrunk:
+    def result(self, first: Outcome) -> Shrunk:
         is_done = False
         while self.fault_ms > FAULT_GRAIN_MS and self._fails(self.fault_ms // 2, self.kept):
             pass
@@ -114,17 +105,17 @@ class _Shrinking:
             self._shorten()
             is_done = before == (self.fault_ms, self.kept) and self._runs_left
         trial = self._candidate(self.fault_ms, self.kept)
-        outcome = self._run(trial)
-        is_repeatable = outcome.failure is not None and outcome.failure.is_like(self._target)
-        return Shrunk(self.first, trial, outcome, self.runs + 1, is_done, is_repeatable)
+        outcome = self.run(trial)
+        is_repeatable = outcome.failure is not None and outcome.failure.is_like(self.target)
+        return Shrunk(first, trial, outcome, self.runs + 1, is_done, is_repeatable)
 
     @property
     def _runs_left(self) -> bool:
-        return self.runs < self._runs_max
+        return self.runs < self.runs_max
 
     def _candidate(self, fault_ms: int, kept: Iterable[int]) -> Trial:
         without = str(Numbers.all_but(kept))
-        return msgspec.structs.replace(self._trial, fault_ms=fault_ms, without=without)
+        return msgspec.structs.replace(self.trial, fault_ms=fault_ms, without=without)
 
     def _fails(self, fault_ms: int, kept: list[int]) -> bool:
         """Whether a trial still fails in the same way. If so, it becomes the shortest one so
@@ -135,11 +126,11 @@ class _Shrinking:
                 return False
             trial = self._candidate(*key)
             self.runs += 1
-            outcome = self._run(trial)
-            is_same = outcome.failure is not None and outcome.failure.is_like(self._target)
+            outcome = self.run(trial)
+            is_same = outcome.failure is not None and outcome.failure.is_like(self.target)
             done = [fault.number for fault in outcome.fault_reports]
             self._failed[key] = done if is_same else None
-            self._tell(Attempt(self.runs, trial, len(kept), is_same))
+            self.tell(Attempt(self.runs, trial, len(kept), is_same))
         found = self._failed[key]
         if found is None:
             return False

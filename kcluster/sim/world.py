@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
@@ -61,47 +62,36 @@ class Connections(Protocol):
         ...
 
 
+@dataclass(eq=False, repr=False)
 class SimWorld:
     """Carries out the turns of one process incarnation, and receives its messages and requests."""
 
-    def __init__(
-        self,
-        id: int,
-        incarnation: int,
-        *,
-        scheduler: Scheduler,
-        disk: SimDisk,
-        network: Network,
-        connections: Connections,
-        random: Random,
-        post: Callable[[Event], None],
-        tell: Callable[[Any], None],
-    ) -> None:
-        self.id = id
-        self.incarnation = incarnation
-        self.scheduler = scheduler
-        self.disk = disk
-        self.network = network
-        self.connections = connections
-        self.random = random
-        self.is_alive = True
-        self.sync_us = (200, 3000)
-        self.wall_skew_ms = 0
-        """How far the process's wall clock is ahead of the true time."""
-        self.known: dict[int, int] = {}
-        """The newest incarnation of each process, from the supervisor's announcements."""
-        self.operations = 0
-        """The number of disk operations, messages and replies so far."""
-        self.changed: set[str] = set()
-        """The directories in which the current turn has created, renamed or deleted files."""
-        self.failed_appends: list[Any] = []
-        """The logs whose appends have failed."""
-        self.kill_at = -1
-        """The value of `operations` at which the process is killed; -1 for never."""
-        self._post = post
-        self._tell = tell
-        self._syncing: dict[str, deque[Sync]] = {}
-        self._scribble: deque[memoryview] = deque()
+    id: int
+    incarnation: int
+    scheduler: Scheduler
+    disk: SimDisk
+    network: Network
+    connections: Connections
+    random: Random
+    post: Callable[[Event], None]
+    tell: Callable[[Any], None]
+    """Called with each trace."""
+    is_alive: bool = True
+    sync_us: tuple[int, int] = (200, 3000)
+    wall_skew_ms: int = 0
+    """How far the process's wall clock is ahead of the true time."""
+    known: dict[int, int] = field(default_factory=dict)
+    """The newest incarnation of each process, from the supervisor's announcements."""
+    operations: int = 0
+    """The number of disk operations, messages and replies so far."""
+    changed: set[str] = field(default_factory=set)
+    """The directories in which the current turn has created, renamed or deleted files."""
+    failed_appends: list[Any] = field(default_factory=list)
+    """The logs whose appends have failed."""
+    kill_at: int = -1
+    """The value of `operations` at which the process is killed; -1 for never."""
+    _syncing: dict[str, deque[Sync]] = field(default_factory=dict)
+    _scribble: deque[memoryview] = field(default_factory=deque)
 
     # --- Files ----------------------------------------------------------------------------
 
@@ -163,7 +153,7 @@ class SimWorld:
             self._start_sync(waiting.popleft())
         else:
             del self._syncing[sync.path]
-        self._post(Synced(sync.path, sync.token, code))
+        self.post(Synced(sync.path, sync.token, code))
 
     def send(self, sends: Sequence[Send]) -> None:
         for send in sends:
@@ -203,11 +193,11 @@ class SimWorld:
 
     def _ring(self, timer: Timer) -> None:
         if self.is_alive:
-            self._post(timer)
+            self.post(timer)
 
     def trace(self, traces: Sequence[Any]) -> None:
         for trace in traces:
-            self._tell(trace)
+            self.tell(trace)
 
     def release(self) -> None:
         for frame in self._scribble:
