@@ -71,24 +71,28 @@ def alter_config(
 ) -> Task:
     """Change a config of a topic or of another `kind` of resource, and repeat the request until it
     succeeds. None restores the default."""
-    config = ic.AlterableConfig(name=name, config_operation=int(value is None), value=value)
-    resource = ic.AlterConfigsResource(resource_type=kind, resource_name=owner, configs=[config])
-    request = ic.IncrementalAlterConfigsRequest(resources=[resource])
+    request = ic.IncrementalAlterConfigsRequest(resources=[_resource(kind, owner, [name], value)])
     code = yield from _until(client, request, 1, "responses", ErrorCode.INVALID_CONFIG)
     if code == ErrorCode.INVALID_CONFIG:
         client.unexpected_errors.append(f"{owner}: {name}={value} was refused")
 
 
+def _resource(
+    kind: int, owner: str, names: list[str], value: str | None
+) -> ic.AlterConfigsResource:
+    """Set these configs of a resource to one value, or delete them when that is None."""
+    operation = int(value is None)
+    configs = [
+        ic.AlterableConfig(name=name, config_operation=operation, value=value) for name in names
+    ]
+    return ic.AlterConfigsResource(resource_type=kind, resource_name=owner, configs=configs)
+
+
 def alter_quota(client: SimClient, entity: Entity, key: str, value: float | None) -> Task:
     """Change a quota, and repeat the request until it succeeds. None removes the quota."""
-    request = aq.AlterClientQuotasRequest(
-        entries=[
-            aq.EntryData(
-                entity=[aq.EntityData(entity_type=kind, entity_name=name) for kind, name in entity],
-                ops=[aq.OpData(key=key, value=value or 0.0, remove=value is None)],
-            )
-        ]
-    )
+    parts = [aq.EntityData(entity_type=kind, entity_name=name) for kind, name in entity]
+    change = aq.OpData(key=key, value=value or 0.0, remove=value is None)
+    request = aq.AlterClientQuotasRequest(entries=[aq.EntryData(entity=parts, ops=[change])])
     code = yield from _until(client, request, 1, "entries", ErrorCode.INVALID_REQUEST)
     if code == ErrorCode.INVALID_REQUEST:
         client.unexpected_errors.append(f"{key}={value} of {entity} was refused")
@@ -110,36 +114,23 @@ def reassign(
     return ErrorCode(response.responses[0].partitions[0].error_code)
 
 
-def throttle(client: SimClient, topics: list[str], rate: int | None) -> Generator[Step, Any, bool]:
-    """Throttle the replication of `topics` to `rate` bytes a second, or end the throttle when
+def throttle(client: SimClient, topic: str, rate: int | None) -> Generator[Step, Any, bool]:
+    """Throttle the replication of `topic` to `rate` bytes a second, or end the throttle when
     `rate` is None. The request is sent once. Returns whether there was a reply."""
-    is_gone = rate is None
-    rates = {f"{side}.replication.throttled.rate": str(rate) for side in ("leader", "follower")}
-    replicas = {f"{side}.replication.throttled.replicas": "*" for side in ("leader", "follower")}
-    wanted = [(TOPIC_RESOURCE, topic, replicas) for topic in topics] + [
-        (BROKER_RESOURCE, "", rates)
-    ]
+    rates = [f"{side}.replication.throttled.rate" for side in ("follower", "leader")]
+    replicas = [f"{side}.replication.throttled.replicas" for side in ("follower", "leader")]
+    which, limit = (None, None) if rate is None else ("*", str(rate))
     resources = [
-        ic.AlterConfigsResource(
-            resource_type=resource,
-            resource_name=name,
-            configs=[
-                ic.AlterableConfig(
-                    name=key, config_operation=int(is_gone), value=None if is_gone else value
-                )
-                for key, value in sorted(pairs.items())
-            ],
-        )
-        for resource, name, pairs in wanted
+        _resource(TOPIC_RESOURCE, topic, replicas, which),
+        _resource(BROKER_RESOURCE, "", rates, limit),
     ]
     request = ic.IncrementalAlterConfigsRequest(resources=resources)
     response = yield Call(client.some_broker(), request, 1, 3000)
-    if response is not None:
-        codes = {each.error_code for each in response.responses}
-        client.unexpected_errors += [
-            f"throttle: {code}" for code in codes & {ErrorCode.INVALID_CONFIG}
-        ]
-    return response is not None
+    if response is None:
+        return False
+    if any(result.error_code == ErrorCode.INVALID_CONFIG for result in response.responses):
+        client.unexpected_errors.append(f"{topic}: the throttle {rate} was refused")
+    return True
 
 
 def _until(

@@ -299,7 +299,7 @@ class Changes:
                 rate = self.random.choice(RATES)
                 client.cluster.note(f"{tp.topic}: throttle {rate}")
                 throttled.add(tp.topic)
-                yield from throttle(client, [tp.topic], rate)
+                yield from throttle(client, tp.topic, rate)
         for topic in sorted(throttled):
-            while not (yield from throttle(client, [topic], None)):
+            while not (yield from throttle(client, topic, None)):
                 pass

@@ -70,6 +70,21 @@ class _Waiting:
     decoded: tuple[bytes, Any] = b"", None
     """The last reply frame that was decoded, and its message."""
 
+    def decode(self, frame: bytes) -> Any:
+        if self.decoded[0] is not frame:
+            self.decoded = frame, decode_response(self.call.request, self.call.version, frame)
+        return self.decoded[1]
+
+
+def request_of(connection: int, response: bytes) -> Asked:
+    """Identify the request to which a response frame without its length prefix belongs."""
+    return connection, int.from_bytes(response[:4], "big")
+
+
+def decode_response(request: Message, version: int, frame: bytes) -> Any:
+    _, position = framing.parse_response_header(frame, request.KEY, version)
+    return decode(APIS[request.KEY].response, frame, version, position)
+
 
 class SimClient:
     """A simulated client: its connections, open requests, tasks and cached metadata."""
@@ -191,27 +206,13 @@ class SimClient:
     # --- ClientEnd ------------------------------------------------------------------------
 
     def replied(self, connection: int, frame: bytes) -> None:
-        waiting, response = self._decode(connection, frame)
-        if waiting is not None:
-            del self._waiting[connection, int.from_bytes(frame[:4], "big")]
-            waiting.done(response)
+        if waiting := self._waiting.pop(request_of(connection, frame), None):
+            waiting.done(waiting.decode(frame))
 
     def sees_leaving(self, connection: int, frame: bytes) -> None:
-        if self.leaving is not None:
-            waiting, response = self._decode(connection, frame)
-            if waiting is not None:
-                which = connection, int.from_bytes(frame[:4], "big")
-                self.leaving(waiting.call.request, response, which)
-
-    def _decode(self, connection: int, frame: bytes) -> tuple[_Waiting | None, Any]:
-        waiting = self._waiting.get((connection, int.from_bytes(frame[:4], "big")))
-        if waiting is None:
-            return None, None
-        if waiting.decoded[0] is not frame:
-            key, version = waiting.call.request.KEY, waiting.call.version
-            _, position = framing.parse_response_header(frame, key, version)
-            waiting.decoded = frame, decode(APIS[key].response, frame, version, position)
-        return waiting, waiting.decoded[1]
+        which = request_of(connection, frame)
+        if self.leaving is not None and (waiting := self._waiting.get(which)):
+            self.leaving(waiting.call.request, waiting.decode(frame), which)
 
     def closed(self, connection: int) -> None:
         for broker, open in list(self._connections.items()):
@@ -415,14 +416,13 @@ class Producer:
                 sent.outcome = OK
             return True
         if self.is_idempotent:
-            if code in ASK_AGAIN:
-                return False
-            if code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER and not is_first:
-                return False
-            self.client.unexpected_errors.append(
-                f"{self.tp}: sequence {batch.base_sequence} of producer {self.producer_id} "
-                f"was answered with {ErrorCode(code).name}"
-            )
+            # The batches after a failed one are out of order, until that one is sent again.
+            is_after_gap = code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER and not is_first
+            if code not in ASK_AGAIN and not is_after_gap:
+                self.client.unexpected_errors.append(
+                    f"{self.tp}: sequence {batch.base_sequence} of producer {self.producer_id} "
+                    f"was answered with {ErrorCode(code).name}"
+                )
             return False
         if code in REFUSED:
             for sent in batch.sends:

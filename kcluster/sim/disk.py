@@ -236,14 +236,8 @@ class SimDisk:
 
     def _end_moves(self, path: str) -> None:
         """Make renames from or to `path` durable, together with all earlier ones."""
-        last = max(
-            (
-                index
-                for index, names in enumerate(self.moves)
-                if any(path == name or path.startswith(name + "/") for name in names)
-            ),
-            default=-1,
-        )
+        moved = [at for at, names in enumerate(self.moves) if any(_is_in(path, n) for n in names)]
+        last = max(moved, default=-1)
         for source, target in self.moves[: last + 1]:
             self._move_durable(source, target)
         del self.moves[: last + 1]
@@ -272,9 +266,7 @@ class SimDisk:
             for path in sorted(self.durable.keys() | self.files.keys()):
                 old, new = self.durable.get(path), self.files.get(path)
                 # The order of renames is kept, so a durable file always has exactly one name.
-                if homes.get(id(new), path) != path or any(
-                    path == name or path.startswith(name + "/") for name in taken
-                ):
+                if homes.get(id(new), path) != path or any(_is_in(path, name) for name in taken):
                     new = old
                 kept = new if old is None or (new is not old and random.random() < 0.5) else old
                 if old is None and random.random() < 0.5:
@@ -282,22 +274,21 @@ class SimDisk:
                 if kept is not None:
                     names[path] = kept
         for path, file in names.items():
-            content = file.synced or b""
-            if random is not None:
-                content = _torn(file, random)
+            content = (file.synced or b"") if random is None else _torn(file, random)
             after[path] = SimFile(bytearray(content), content, len(content))
         self.files = after
         self.durable = dict(after)
         self.deleted.clear()
         self.moves.clear()
-        self.fail_next.clear()
-        self.fail_kind.clear()
-        self.short_next.clear()
+        self._cancel_next_failures()
 
     def mend(self) -> None:
         """Remove all faults."""
         self.capacity_bytes = -1
         self.broken = 0
+        self._cancel_next_failures()
+
+    def _cancel_next_failures(self) -> None:
         self.fail_next.clear()
         self.fail_kind.clear()
         self.short_next.clear()
@@ -306,6 +297,11 @@ class SimDisk:
         """Delete a file for good, without an operation of the process."""
         self.files.pop(path, None)
         self.durable.pop(path, None)
+
+
+def _is_in(path: str, name: str) -> bool:
+    """Whether `path` is the file or directory `name`, or lies in that directory."""
+    return path == name or path.startswith(name + "/")
 
 
 def _below(files: dict[str, SimFile], path: str) -> list[str]:

@@ -130,12 +130,11 @@ class Network:
         frames = Frames(envelope, tuple(bytes(frame) for frame in payload))
         if payload and weather.garble and type(message) is bus.Push:
             frames = self._garbled(frames)
-        copies = 1
-        if random.random() < weather.duplicate:
+        is_duplicated = random.random() < weather.duplicate
+        self._fly(link, frames, is_copy=False, extra_us=extra_us)
+        if is_duplicated:
             self.counts["duplicated"] += 1
-            copies = 2
-        for copy in range(copies):
-            self._fly(link, frames, is_copy=copy > 0, extra_us=extra_us)
+            self._fly(link, frames, is_copy=True, extra_us=extra_us)
 
     def _fly(
         self, link: tuple[int, int], frames: Frames, *, is_copy: bool, extra_us: int = 0

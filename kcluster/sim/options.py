@@ -54,9 +54,12 @@ BATCHES: Final = "batches"
 CLOCK: Final = "clock"
 """A further change, drawn separately: the clock of the cluster is moved forward."""
 
-QUOTA_SEEDS: Final = 0.15
-BATCH_SEEDS: Final = 0.05
-CLOCK_SEEDS: Final = 0.15
+SEPARATE_CHANGES: Final = {
+    QUOTAS: ("client quotas", 0.15),
+    BATCHES: ("batches", 0.05),
+    CLOCK: ("jumps", 0.15),
+}
+"""For each of these changes, the name of its random numbers and the fraction of seeds with it."""
 RACK_SEEDS: Final = 0.2
 """The fraction of seeds with racks, in which consumers read from followers in their rack."""
 GARBLED_SEEDS: Final = 0.1
@@ -141,14 +144,8 @@ class Options:
 
 
 def _weather_line(weather: Weather) -> str:
-    rates = {
-        "drop": weather.drop,
-        "duplicate": weather.duplicate,
-        "reorder": weather.reorder,
-        "slow": weather.slow,
-        "garble": weather.garble,
-    }
-    others = [f"{name} {rate}" for name, rate in rates.items() if rate]
+    rates = ("drop", "duplicate", "reorder", "slow", "garble")
+    others = [f"{name} {rate}" for name in rates if (rate := getattr(weather, name))]
     return " ".join([f"{weather.delay_us[0]}-{weather.delay_us[1]} us", *others])
 
 
@@ -182,12 +179,9 @@ def draw(seed: int) -> Options:
         settings["log.segment.bytes"] = retention.choice(["1000", "5000"])
         settings["log.segment.delete.delay.ms"] = retention.choice(["0", "1000"])
     changes = _changes(SimCluster.stream(seed, "changes"))
-    if SimCluster.stream(seed, "client quotas").random() < QUOTA_SEEDS:
-        changes = (*changes, QUOTAS)
-    if SimCluster.stream(seed, "batches").random() < BATCH_SEEDS:
-        changes = (*changes, BATCHES)
-    if SimCluster.stream(seed, "jumps").random() < CLOCK_SEEDS:
-        changes = (*changes, CLOCK)
+    for change, (stream, fraction) in SEPARATE_CHANGES.items():
+        if SimCluster.stream(seed, stream).random() < fraction:
+            changes = (*changes, change)
     if "config" in changes:
         settings["log.segment.delete.delay.ms"] = "1000"
         # A change may lower min.insync.replicas, and the lowest value decides how many brokers may
@@ -260,9 +254,12 @@ def _faults(random: Random, min_isr: int, flushes: bool, is_compacted: bool) -> 
         and not (kind == KILL_COMPACTOR and not is_compacted)
     ]
     rate = random.choice([0.0, 0.2, 0.4, 0.4, 0.9])
-    kinds = [kind for kind in allowed if random.random() < rate]
-    if not kinds:
-        kinds = [random.choice(allowed)]
+    return _weighted(random, allowed, rate)
+
+
+def _weighted(random: Random, allowed: list[str], rate: float) -> dict[str, int]:
+    """Draw each kind of fault at this rate, but at least one, and give each a weight."""
+    kinds = [kind for kind in allowed if random.random() < rate] or [random.choice(allowed)]
     return {kind: random.choice([1, 1, 2, 4]) for kind in kinds}
 
 
@@ -276,10 +273,7 @@ def _with_roles(random: Random, faults: dict[str, int]) -> dict[str, int]:
     if len(faults) > (len(KINDS) - len(ON_ROLES)) / 2:
         # This seed has nearly all other faults, so let it have nearly all of these.
         way, rate = "beside", 0.9
-    kinds = [kind for kind in ON_ROLES if random.random() < rate]
-    if not kinds:
-        kinds = [random.choice(list(ON_ROLES))]
-    drawn = {kind: random.choice([1, 1, 2, 4]) for kind in kinds}
+    drawn = _weighted(random, list(ON_ROLES), rate)
     return drawn if way == "instead" else {**faults, **drawn}
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -130,9 +131,8 @@ class Process:
 
     def first_turn(self) -> None:
         """Schedule the first turn, in which the state machine loads its data from the disk."""
-        incarnation = self.incarnation
         self._is_armed = True
-        self.scheduler.after(1, lambda: self._wake_up(incarnation))
+        self.scheduler.after(1, partial(self._wake_up, self.incarnation))
 
     def post(self, arrival: Arrival) -> None:
         """Add an arrival to the inbox, for the next turn."""
@@ -146,9 +146,8 @@ class Process:
             return
         assert self.world is not None
         self._is_armed = True
-        incarnation = self.incarnation
         delay_us = draw(self.world.random, WAKE_UP_US)
-        self.scheduler.after(delay_us, lambda: self._wake_up(incarnation))
+        self.scheduler.after(delay_us, partial(self._wake_up, self.incarnation))
 
     def _wake_up(self, incarnation: int) -> None:
         if incarnation != self.incarnation or not self.is_alive:

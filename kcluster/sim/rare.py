@@ -120,7 +120,7 @@ _MESSAGES: Final[dict[type, str]] = {
     bus.Refuse: "stream refused",
     bus.Diverge: "streams diverged",
 }
-_ERRORS: Final = {
+_ERRORS: Final[dict[int, str]] = {
     ErrorCode.NOT_ENOUGH_REPLICAS: "not enough replicas",
     ErrorCode.OFFSET_NOT_AVAILABLE: "offset not available",
     ErrorCode.OFFSET_OUT_OF_RANGE: "offset out of range",
@@ -189,8 +189,7 @@ class RareStates:
                 self.reached["standing still noticed"] += 1
 
     def _traced(self, process: Process, trace: Any) -> None:
-        name = _TRACES.get(type(trace))
-        if name is not None:
+        if name := _TRACES.get(type(trace)):
             self.reached[name] += 1
         match trace:
             case t.Elected(topic=topic, partition=partition, source=source):
@@ -211,8 +210,7 @@ class RareStates:
                 self.reached[_WARNINGS[kind]] += 1
 
     def _sent(self, source: int, target: int, message: bus.Message) -> None:
-        name = _MESSAGES.get(type(message))
-        if name is not None:
+        if name := _MESSAGES.get(type(message)):
             self.reached[name] += 1
         elif isinstance(message, bus.Open):
             incarnation = self._cluster.processes[source].incarnation
@@ -253,8 +251,7 @@ class RareStates:
             self.reached["sent back"] += answer.error_code == ErrorCode.OFFSET_NOT_AVAILABLE
 
     def _count_error(self, error: int) -> None:
-        name = _ERRORS.get(ErrorCode(error)) if error else None
-        if name is not None:
+        if name := _ERRORS.get(error):
             self.reached[name] += 1
 
     def _produced(self, broker: int, tp: TopicPartition, records: Any, answer: Any) -> None:

@@ -61,7 +61,9 @@ class Workers:
     def run(self, trials: Iterable[Trial]) -> Iterator[tuple[Trial, Outcome]]:
         """Yield each trial with its outcome, in the order in which they end. `jobs` trials run at a
         time. A new call kills the workers that are still busy with an earlier one."""
-        self._workers = [worker for worker in self._workers if not worker.drop_if_busy()]
+        for worker in [worker for worker in self._workers if worker.trial is not None]:
+            worker.kill()
+            self._workers.remove(worker)
         waiting = iter(trials)
         with selectors.DefaultSelector() as selector:
             for worker in self._workers:
@@ -176,12 +178,6 @@ class _Worker:
         self.kill()
         message = f"not done within {limit_s:g} s; traceback of the worker:\n{said}".rstrip()
         return Outcome(self.trial.seed, failure=Failure([HUNG], message))
-
-    def drop_if_busy(self) -> bool:
-        if self.trial is None:
-            return False
-        self.kill()
-        return True
 
     def kill(self) -> None:
         self._process.kill()

@@ -25,14 +25,11 @@ from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
 from kcluster.core.turn import Disconnected, Event, Received, Request, StoodStill
 from kcluster.errors import ErrorCode
 from kcluster.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
-from kcluster.sim.clients import Call, SimClient
+from kcluster.sim.clients import Call, SimClient, decode_response, request_of
 from kcluster.sim.process import Asked, Process
 from kcluster.sim.watch import Watch, batches_seen
 from kcluster.wire import bus
-from kcluster.wire import frame as framing
 from kcluster.wire import share_state_records as stored
-from kcluster.wire.apis import APIS
-from kcluster.wire.message import decode
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType, ShareAcknowledgeRequest
 from kcluster.wire.messages.share_fetch import ShareFetchRequest
 from kcluster.wire.share_commands import ShareKey, decode_results
@@ -94,7 +91,7 @@ class ShareClient(SimClient):
             self.watch.sending(call, (self._connections[call.broker], self._correlation))
 
     def sees_leaving(self, connection: int, frame: bytes) -> None:
-        self.watch.answered((connection, int.from_bytes(frame[:4], "big")), frame)
+        self.watch.answered(request_of(connection, frame), frame)
 
 
 class ShareWatch:
@@ -268,9 +265,7 @@ class ShareWatch:
         if broker is None:
             return
         if sent is not None:
-            _, position = framing.parse_response_header(frame, sent.request.KEY, sent.version)
-            response = decode(APIS[sent.request.KEY].response, frame, sent.version, position)
-            self._check(broker, which[0], sent, response)
+            self._check(broker, which[0], sent, decode_response(sent.request, sent.version, frame))
         # The next response on this connection may have waited for this one.
         if any(connection == which[0] for connection, _ in self._sent):
             broker.causes.add(now_ms)
