@@ -408,7 +408,7 @@ class _PartitionHistory:
                 if offline is None:
                     return [first, UNKNOWN]
                 why = read_as(offline, t.LogOffline).cause
-                return [first, why, *processes.disk_fault(id, offline)]
+                return [first, why, *processes.faults.of_disk(id, offline)]
         return [UNKNOWN]
 
     def _lag(self, event: ClusterEvent, id: int) -> list[str]:

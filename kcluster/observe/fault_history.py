@@ -70,14 +70,14 @@ class FaultHistory:
             and holds_up(span.fault, span.trace, one, other)
         )
 
-    def of_disk(self, id: int, at: ClusterEvent) -> str:
+    def of_disk(self, id: int, at: ClusterEvent) -> list[str]:
         """Describes the last fault that the disk of a process had at the event `at`. Empty when
         there was none."""
         for span in reversed(self._spans):
             is_over = span.ended is not None and span.ended.seq < at.seq
             if isinstance(span.fault, DiskFault) and span.fault.is_for(id) and not is_over:
-                return self._describe(span)
-        return ""
+                return [self._describe(span)]
+        return []
 
     def _describe(self, span: Span) -> str:
         text, begin = f"{span.trace.text} (fault {span.trace.fault})", self._clock(span.begun_ms)

@@ -209,14 +209,14 @@ class Outages:
         """A snapshot from BEFORE_MS before the last one, or somewhat earlier."""
         self._middle: ClusterSnapshot | None = None
         self._last: ClusterSnapshot | None = None
-        self._min_isrs: dict[tuple[str, int], int] = {}
-        self._min_isrs_of: ClusterSnapshot | None = None
+        self._min_isrs: dict[tuple[str, int], int] | None = None
+        """`min.insync.replicas` of each partition in `_last`; None until an event needs it."""
 
     def update(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
         """Take the events since the last call, and the state after them."""
         for event in events:
             self.apply(event)
-        self._last = snapshot
+        self._last, self._min_isrs = snapshot, None
         if self._middle is None or snapshot.at_ms - self._middle.at_ms >= BEFORE_MS:
             self._earlier, self._middle = self._middle, snapshot
         if self.open and snapshot.is_healthy:
@@ -306,8 +306,8 @@ class Outages:
                     # The whole cluster was stopped, or it starts after its supervisor was killed.
                     for unfinished in [*self.open]:
                         self._end(unfinished)
-                    return
-                self._hit("failed", event)
+                else:
+                    self._hit("failed", event)
                 return
             case e.Died() if outage is None or outage.kind not in ENDED:
                 if not is_commanded:  # a commanded end is followed by that of the coordinator
@@ -496,11 +496,9 @@ class Outages:
 
     def _min_isr(self, tp: TopicPartition) -> int:
         """The number of in-sync replicas below which producers with acks=all are refused."""
-        if self._last is None:
-            return 1
-        if self._min_isrs_of is not self._last:
-            self._min_isrs_of = self._last
-            self._min_isrs = {(p.topic, p.partition): p.min_isr for p in self._last.partitions}
+        if self._min_isrs is None:
+            partitions = self._last.partitions if self._last else []
+            self._min_isrs = {(p.topic, p.partition): p.min_isr for p in partitions}
         return self._min_isrs.get(tp, 1)
 
     def _written(self) -> set[TopicPartition] | None:

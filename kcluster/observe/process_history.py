@@ -45,7 +45,7 @@ class ProcessHistories:
         self._clock = clock
         self._last: dict[tuple[int, type], ClusterEvent] = {}
         """By the id of a process and the class of a trace."""
-        self._faults = FaultHistory(clock)
+        self.faults = FaultHistory(clock)
         self.first_fenced: dict[Decision, int] = {}
         """The first broker that the controller has fenced in each of its decisions."""
 
@@ -56,7 +56,7 @@ class ProcessHistories:
         trace = trace_of(event)
         self._last[event.broker, type(trace)] = event
         if isinstance(trace, Action):
-            self._faults.apply(event, trace)
+            self.faults.apply(event, trace)
         elif isinstance(trace, BrokerFenced):
             self.first_fenced.setdefault(decision(event), event.broker)
 
@@ -126,15 +126,10 @@ class ProcessHistories:
             return [first, f"requested by stop-broker or restart, {ms(asked, at)} earlier"]
         return [first, UNKNOWN]
 
-    def disk_fault(self, id: int, at: ClusterEvent) -> list[str]:
-        """The fault that the disk of the process had at the event `at`, if there was one."""
-        cause = self._faults.of_disk(id, at)
-        return [cause] if cause else []
-
     def silence(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.
         Empty when no event says so."""
-        found = self.pause(id, until, within_ms), self._faults.between(id, other, until, within_ms)
+        found = self.pause(id, until, within_ms), self.faults.between(id, other, until, within_ms)
         cause = "; ".join(filter(None, found))
         return [cause] if cause else []
 

@@ -242,12 +242,10 @@ class _Reader:
         entry.reading = {
             name: getattr(trace, name) for name in trace.__struct_fields__ if name not in left_out
         }
-        if trace.unlisted_changes:
-            entry.summary.append(f"and {counted(trace.unlisted_changes, 'more change')} of members")
-        if trace.unlisted_partitions:
-            entry.summary.append(
-                f"and {counted(trace.unlisted_partitions, 'more partition')} moved"
-            )
+        if count := trace.unlisted_changes:
+            entry.summary.append(f"and {counted(count, 'more change')} of members")
+        if count := trace.unlisted_partitions:
+            entry.summary.append(f"and {counted(count, 'more partition')} moved")
         if before is not None and before.members == 0 and before.ended_ms and trace.partitions:
             empty = span_text(max(0, entry.at_ms - before.ended_ms))
             entry.summary.append(f"nobody had read for {empty}: the group had no members")
@@ -271,16 +269,9 @@ class Said(NamedTuple):
 
 def lines_of(entry: Entry) -> Iterator[Said]:
     """The first line says what the entry is. The others have its details in the order of time."""
-    if entry.kind == "coordinator":
-        yield Said(entry.at_ms, "head", entry.steps[0].text)
-        return
-    if entry.kind == "epoch":
-        members = counted(entry.members or 0, "member")
-        yield Said(
-            entry.at_ms, "head", f"epoch {entry.generation}, {members}: {entry.steps[0].text}"
-        )
-        return
     yield Said(entry.at_ms, "head", _head(entry))
+    if entry.kind in ("coordinator", "epoch"):
+        return  # The first line has their only step.
     steps = [Said(s.at_ms, "late" if s.kind in TOO_LATE else "step", s.text) for s in entry.steps]
     moves = [Said(move.at_ms, "move", move.text) for move in entry.moves]
     yield from heapq.merge(steps, moves, key=attrgetter("at_ms"))
@@ -288,6 +279,11 @@ def lines_of(entry: Entry) -> Iterator[Said]:
 
 
 def _head(entry: Entry) -> str:
+    if entry.kind == "coordinator":
+        return entry.steps[0].text
+    if entry.kind == "epoch":
+        members = counted(entry.members or 0, "member")
+        return f"epoch {entry.generation}, {members}: {entry.steps[0].text}"
     if entry.kind == "deleted":
         return "the group was deleted"
     parts = ["restart without a rebalance" if entry.kind == "restart" else "rebalance"]

@@ -12,6 +12,7 @@ state.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import time
 from typing import NamedTuple
@@ -65,10 +66,8 @@ class _Source:
 
     def ask(self, message: bus.Message) -> None:
         envelope = bus.Envelope(0, 0, self.state.id, self.state.incarnation, message)
-        try:
+        with contextlib.suppress(zmq.Again):
             self.socket.send(bus.encode(envelope), zmq.NOBLOCK)
-        except zmq.Again:
-            return
 
 
 class Watch(ZmqClient):
