@@ -90,7 +90,7 @@ class CheckedReplica(msgspec.Struct):
     broker: int
     data_dir: Path
     name: str
-    """Name of its broker's directory."""
+    """The name of the broker's data directory."""
     topic_id: bytes
     is_in_sync: bool
     end: int = -1

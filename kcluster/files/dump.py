@@ -210,12 +210,12 @@ def _transaction_index(path: Path) -> Iterator[Entry]:
 
 
 def _producers(path: Path) -> Iterator[Entry]:
-    known = Producers.decode(path.read_bytes())
-    for id, (epoch, batches) in known.view().items():
+    producers = Producers.decode(path.read_bytes())
+    for id, (epoch, batches) in producers.view().items():
         for first, last, base, end, timestamp in batches:
             yield ProducerBatch(id, epoch, first, last, base, end, timestamp)
-    for id, producer in known.items():
-        open_since = known.transactions.open.get(id, -1)
+    for id, producer in producers.items():
+        open_since = producers.transactions.open.get(id, -1)
         if producer.coordinator_epoch >= 0 or open_since >= 0:
             yield TransactionalProducer(id, producer.epoch, producer.coordinator_epoch, open_since)
 

@@ -99,13 +99,13 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[Batch | Flaw
         try:
             span = position, size
             for position, header in checked_batches(files, name, span, expected):
-                found = BatchHeader(*header)
+                batch = BatchHeader(*header)
                 if with_records:
-                    data = files.read(name, position, found.size)
-                    yield from _batch_with_records(position, found, data, topic)
+                    data = files.read(name, position, batch.size)
+                    yield from _batch_with_records(position, batch, data, topic)
                 else:
-                    yield _batch(position, found, is_crc_ok=True)
-                position, expected = position + found.size, found.last_offset + 1
+                    yield _batch(position, batch, is_crc_ok=True)
+                position, expected = position + batch.size, batch.last_offset + 1
             return
         except CorruptLogError as error:
             what = str(error).removeprefix(f"{name}: ")
@@ -151,12 +151,12 @@ def _batch_with_records(
     position: int, header: BatchHeader, data: bytes, topic: str
 ) -> Iterator[Batch | Flaw]:
     try:
-        found = read_records(data)
+        decoded = read_records(data)
     except RemoteProtocolError as error:
         yield _batch(position, header, is_crc_ok=True)
         yield Flaw(position, f"the CRC is correct, but the records cannot be read: {error}")
         return
-    shown = [show_record(record, topic, is_control=header.is_control) for record in found]
+    shown = [show_record(record, topic, is_control=header.is_control) for record in decoded]
     yield _batch(position, header, shown, is_crc_ok=True)
 
 
@@ -222,12 +222,12 @@ def show_metadata(record: records.Record) -> dict[str, Any]:
 
 def _metadata(record: Record) -> dict[str, Any]:
     try:
-        found = records.decode(record.value or b"")
+        decoded = records.decode(record.value or b"")
     except msgspec.DecodeError as error:
         return {**content_field("value", record.value), "problem": str(error)}
-    shown: dict[str, Any] = {"metadata": show_metadata(found)}
-    if isinstance(found, records.TopicCreated | records.TopicDeleted | records.PartitionChanged):
-        shown["metadata"]["topic_id"] = topic_id_text(found.topic_id)
+    shown: dict[str, Any] = {"metadata": show_metadata(decoded)}
+    if isinstance(decoded, records.TopicCreated | records.TopicDeleted | records.PartitionChanged):
+        shown["metadata"]["topic_id"] = topic_id_text(decoded.topic_id)
     for name, value in record.headers:
         if name == segments.COMMITTED and value is not None:
             shown["committed"] = int.from_bytes(value, "big")

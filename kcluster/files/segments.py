@@ -60,12 +60,12 @@ class SegmentFile(msgspec.Struct, frozen=True):
 def partitions_of(directory: Path, broker: int) -> list[TopicPartition]:
     """The partitions in the directory of a broker or of the coordinator."""
     own = data_dir(directory, broker)
-    found = []
+    partitions = []
     for name in ReadOnlyFiles(own).list(""):
         topic, _, number = name.rpartition("-")
         if topic and number.isdecimal() and (own / name).is_dir():
-            found.append(TopicPartition(topic, int(number)))
-    return sorted(found)
+            partitions.append(TopicPartition(topic, int(number)))
+    return sorted(partitions)
 
 
 def data_dir(directory: Path, broker: int) -> Path:

@@ -156,7 +156,7 @@ def _replicas(
 ) -> tuple[list[CheckedReplica], int]:
     """The replicas that can be checked, and the offset below which they must be identical."""
     tp = TopicPartition(topic.name, state.partition)
-    found, high_watermarks = [], []
+    replicas, high_watermarks = [], []
     for broker in state.replicas:
         own = reported.get(broker, {}).get((tp.topic, tp.partition))
         if own is not None and own.role == "offline":
@@ -169,12 +169,12 @@ def _replicas(
             start = stored.get((broker, checkpoints.LOG_STARTS), {}).get(tp, 0)
             high_watermarks.append(stored.get((broker, checkpoints.HIGH_WATERMARKS), {}).get(tp, 0))
         directory = data_dir(cluster.directory, broker)
-        found.append(
+        replicas.append(
             CheckedReplica(tp, broker, directory, directory.name, topic.id, is_in_sync, end, start)
         )
     # Brokers report one after the other, so a follower may have reported an earlier state.
-    ends = [replica.end for replica in found if replica.is_in_sync and replica.is_running]
-    return found, min([max(high_watermarks, default=0), *ends])
+    ends = [replica.end for replica in replicas if replica.is_in_sync and replica.is_running]
+    return replicas, min([max(high_watermarks, default=0), *ends])
 
 
 def _check_partition(
@@ -259,16 +259,16 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
     """Compare the replicas of a compacted topic. Each in-sync replica without damage is compared
     with the one that agrees with most of them."""
     logs = [CompactedLog(replica, high_watermark) for replica in replicas]
-    found = differences(logs)
+    differing = differences(logs)
     sound = {
         log.replica.broker: log for log in logs if log.replica.is_in_sync and not log.replica.found
     }
     most = _most_agreed(
-        sound, lambda one, other: (one.replica.broker, other.replica.broker) not in found
+        sound, lambda one, other: (one.replica.broker, other.replica.broker) not in differing
     )
     for id, log in sound.items():
-        if (id, most) in found:
-            what, offset = found[id, most]
+        if (id, most) in differing:
+            what, offset = differing[id, most]
             path, position = log.place_of(offset)
             log.replica.add(path, f"{what} broker {most}", offset, position)
     _check_ends(replicas, high_watermark)

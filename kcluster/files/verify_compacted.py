@@ -102,21 +102,21 @@ def differences(logs: Sequence[CompactedLog]) -> Differences:
         if not log.replica.is_in_sync:
             for _ in log.check():
                 pass
-    found: Differences = {}
+    differing: Differences = {}
     doubtful: set[int] = set()
     for offset, held in _side_by_side(compared):
         first, *others = held.values()
         if others.count(first) < len(others):
             for pair in permutations(held, 2):
                 if held[pair[0]] != held[pair[1]]:
-                    found.setdefault(pair, ("differs from", offset))
+                    differing.setdefault(pair, ("differs from", offset))
             doubtful.update(hash(record.key) for record in held.values())
         elif len(held) == len(compared) or _sound(compared).keys() <= held.keys():
             doubtful.discard(hash(first.key))
         else:
             doubtful.add(hash(first.key))
     if not doubtful:
-        return found
+        return differing
     last = {broker: log.last_offsets(doubtful) for broker, log in _sound(compared).items()}
     starts = {log.replica.broker: log.replica.start for log in compared}
     for one, other in permutations(last, 2):
@@ -126,8 +126,8 @@ def differences(logs: Sequence[CompactedLog]) -> Differences:
             key, _ = min(unequal, key=itemgetter(1))
             offset = max(last[one].get(key, -1), last[other].get(key, -1))
             what = f"the last record of key {key!r} is not that of"
-            found.setdefault((one, other), (what, offset))
-    return found
+            differing.setdefault((one, other), (what, offset))
+    return differing
 
 
 def _sound(logs: Iterable[CompactedLog]) -> dict[int, CompactedLog]:

@@ -60,9 +60,9 @@ class IndexCheck:
             except CorruptLogError as error:
                 replica.add(index.path, str(error).removeprefix(f"{index.path} "))
                 return
-        found = {entry.last_offset: entry for entry in index}
+        entries = {entry.last_offset: entry for entry in index}
         for offset, (producer_id, first_offset) in self._aborted.items():
-            entry = found.get(offset)
+            entry = entries.get(offset)
             # Retention or compaction may have deleted the first records of the transaction.
             if (
                 entry is None
@@ -71,5 +71,5 @@ class IndexCheck:
             ):
                 what = f"lacks a transaction of producer {producer_id}, aborted at offset {offset}"
                 replica.add(index.path, what, offset)
-        for offset in sorted(found.keys() - self._markers):
+        for offset in sorted(entries.keys() - self._markers):
             replica.add(index.path, f"there is no marker at offset {offset}", offset)

@@ -67,7 +67,7 @@ class Change(msgspec.Struct, frozen=True):
     leader_epoch: int = -1
     isr: list[int] = []
     high_watermark: int = -1
-    """The last one that an event reported."""
+    """The last high watermark that an event reported."""
 
     def __str__(self) -> str:
         return ": ".join([self.text, *self.causes])
@@ -77,7 +77,7 @@ class History(msgspec.Struct, frozen=True):
     topic: str
     partition: int
     is_whole: bool
-    """Whether it begins with the creation of the partition."""
+    """Whether the history begins with the creation of the partition."""
     journal_begins_ms: int
     """From this wall time on, the journal has the events of partitions."""
     changes: list[Change]
@@ -132,22 +132,22 @@ def explain_all(
         for partition in concerned(event):
             partition.apply(event)
     gaps = [pair for pair in itertools.pairwise(journal) if pair[1].seq > pair[0].seq + 1]
-    found = {}
+    histories = {}
     for tp, partition in partitions.items():
         if partition.is_known:
             empty = empty_history(journal, tp, clock)
-            found[tp] = msgspec.structs.replace(
+            histories[tp] = msgspec.structs.replace(
                 empty,
                 is_whole=partition.is_whole,
                 changes=_with_gaps(partition.changes, gaps),
                 leaderships=partition.leaderships.found,
                 earlier_ends=[] if partition.is_whole else empty.earlier_ends,
             )
-    return found
+    return histories
 
 
 def sort_by_time(events: Sequence[ClusterEvent]) -> list[ClusterEvent]:
-    """In the order in which things happened. The journal has them in the order of their arrival."""
+    """Sort events by the time at which they happened. The journal has the order of arrival."""
     boots, boot, newest = {}, 0, 0
     for event in events:
         if event.monotonic_ns < newest - BOOTED_NS:
@@ -162,18 +162,18 @@ def _with_gaps(
 ) -> list[Change]:
     """Adds a change of kind `gap` where sequence numbers are missing: between the two events of
     each of `gaps`. Events that are missing before the first change do not matter."""
-    found = list(changes)
+    merged = list(changes)
     for earlier, later in gaps:
         count = later.seq - earlier.seq - 1
-        at = next((at for at, change in enumerate(found) if change.seq > earlier.seq), len(found))
+        at = next((at for at, change in enumerate(merged) if change.seq > earlier.seq), len(merged))
         if at > 0:
             text = "one event is missing" if count == 1 else f"{count} events are missing"
             gap = msgspec.structs.replace(
-                found[at - 1], seq=earlier.seq + 1, at_ms=earlier.at_ms, kind="gap",
+                merged[at - 1], seq=earlier.seq + 1, at_ms=earlier.at_ms, kind="gap",
                 text=f"{text} in the journal", causes=[],
             )  # fmt: skip
-            found.insert(at, gap)
-    return found
+            merged.insert(at, gap)
+    return merged
 
 
 class _PartitionHistory:
@@ -210,13 +210,13 @@ class _PartitionHistory:
         """{first offset: end} of records that are known to be lost."""
 
     def foresee(self, event: ClusterEvent) -> None:
-        """Take an election before all other events, because it explains a change of the ISR that
+        """Record an election before all other events, because it explains a change of the ISR that
         the controller traces before it."""
         if isinstance(trace := trace_of(event), t.Elected):
             self._elections[decision(event)] = trace
 
     def apply(self, event: ClusterEvent) -> None:
-        """Take the next event about the partition, or about its whole topic."""
+        """Apply the next event about the partition, or about its whole topic."""
         self.is_known |= event.partition >= 0
         match trace := trace_of(event):
             case t.TopicCreated(_, partitions, factor) if partitions > self._tp.partition:

@@ -12,14 +12,14 @@ def connected_clients(
 ) -> dict[int, list[monitoring.ClientConnection]]:
     """The open TCP connections of each running broker, by broker id. A client usually has several.
 
-    kcluster's commands are not among them, because they use ZeroMQ. A broker that does not answer
-    in time is left out. Raises UsageError when the supervisor does not answer."""
+    kcluster's commands are not among them, because they use ZeroMQ. A broker that does not respond
+    in time is left out. Raises UsageError when the supervisor does not respond."""
     running = running_brokers(control.states())
-    found = {}
-    for id, (answer, _) in sorted(servers.ask(running, monitoring.DescribeConnections).items()):
-        assert isinstance(answer, monitoring.Connections)
-        found[id] = answer.connections
-    return found
+    connections = {}
+    for id, (response, _) in sorted(servers.ask(running, monitoring.DescribeConnections).items()):
+        assert isinstance(response, monitoring.Connections)
+        connections[id] = response.connections
+    return connections
 
 
 def client_text(client: monitoring.ClientConnection) -> str:

@@ -1,4 +1,4 @@
-"""Composes the snapshot of a local cluster from what its processes report.
+"""Builds the snapshot of a local cluster from what its processes report.
 
 There are three sources: the supervisor (processes), the coordinator or, while it is down, any
 broker (the metadata image with leaders and ISRs), and every broker (the state of its replicas).
@@ -43,10 +43,10 @@ from kcluster.wire import bus, monitoring
 from kcluster.wire import control as c
 
 PATIENCE_MS = 3_000
-"""The timeout of a second request to brokers that run but did not answer within QUESTION_MS."""
+"""The timeout of a second request to brokers that run but did not respond within QUESTION_MS."""
 
 QUESTION_MS = 1_000
-"""The timeout of a request. It is short because a paused process never answers."""
+"""The timeout of a request. It is short because a paused process never responds."""
 
 
 class BrokerReport(msgspec.Struct, eq=False):
@@ -57,12 +57,12 @@ class BrokerReport(msgspec.Struct, eq=False):
     counters: monitoring.Counters | None = None
     transactions: list[monitoring.CoordinatedTransaction] = []
     is_current: bool = True
-    """False when the broker no longer runs or answers, so that this is its last known state."""
+    """False when the broker no longer runs or responds, so that this is its last known state."""
     changed: set[Key] = msgspec.field(default_factory=set)
     """Partitions whose replica has changed since the last snapshot."""
 
     def update(self, message: monitoring.Replicas) -> None:
-        """Take over what the broker has told a watcher."""
+        """Apply the changes that the broker has pushed to a watcher."""
         for own in message.replicas:
             key = (own.topic, own.partition)
             self.replicas[key] = own
@@ -77,7 +77,7 @@ class BrokerReport(msgspec.Struct, eq=False):
 
 
 def ask_snapshot(control: ControlClient, servers: BusClient) -> ClusterSnapshot:
-    """Query all processes. Raises UsageError when the supervisor does not answer."""
+    """Query all processes. Raises UsageError when the supervisor does not respond."""
     description = control.describe()
     states = [info.state for info in description.processes]
     image = read_image(servers, states)
@@ -90,7 +90,7 @@ def compose(
     reports: dict[int, BrokerReport],
     partitions: Partitions | None = None,
 ) -> ClusterSnapshot:
-    """`reports` has an entry for each broker that has ever answered. `partitions` are those of the
+    """`reports` has an entry for each broker that has ever responded. `partitions` are those of the
     last snapshot, which saves work. Raises UsageError when an older version of kcluster has started
     the cluster: its coordinator has another id."""
     brokers = {info.state.id: info for info in description.processes}
@@ -112,15 +112,15 @@ def compose(
         if report.is_current and report.counters is not None
         for text in shortage_texts(id, report.counters.shortages)
     ]
-    found = problems(description, image, partitions.counts, reports, shortages)
+    all_problems = problems(description, image, partitions.counts, reports, shortages)
     has_brokers = any(info.state.state == "running" for info in brokers.values())
     unavailable = partitions.counts.offline > 0 or not has_brokers
     registered = image.brokers if image is not None else {}
     return ClusterSnapshot(
         SCHEMA,
         description.name,
-        "unavailable" if unavailable else "degraded" if found else "ok",
-        found,
+        "unavailable" if unavailable else "degraded" if all_problems else "ok",
+        all_problems,
         image.cluster_id if image is not None else "",
         ",".join(address_text(info.host, info.port) for info in brokers.values()),
         description.directory,
@@ -163,14 +163,14 @@ def _topic_settings(image: ClusterImage) -> dict[str, dict[str, str]]:
 
 
 def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
-    """The metadata image of the coordinator. When that does not answer, the newest one of the
-    brokers; None when nobody answers."""
+    """The metadata image of the coordinator. When that does not respond, the newest image of the
+    brokers; None when nobody responds."""
     coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
     for group in (coordinator, running_brokers(states)):
-        answers = servers.ask(group, monitoring.DescribeImage, QUESTION_MS)
+        responses = servers.ask(group, monitoring.DescribeImage, QUESTION_MS)
         images = [
             (message.metadata_offset, payload)
-            for message, payload in answers.values()
+            for message, payload in responses.values()
             if isinstance(message, monitoring.Image) and payload
         ]
         if images:
@@ -190,33 +190,34 @@ def image_of(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
 def ask_broker_reports(
     servers: BusClient, states: list[bus.ProcessState]
 ) -> dict[int, BrokerReport]:
-    """By broker id. Brokers that did not answer are left out."""
+    """Request the report of each running broker, by its id. Brokers that did not respond are left
+    out."""
     running = running_brokers(states)
-    answers = servers.ask(running, monitoring.DescribeReplicas, QUESTION_MS)
-    if late := [state for state in running if state.id not in answers]:
-        # On a busy machine an answer may take longer. A missing answer is reported as a problem.
-        answers |= servers.ask(late, monitoring.DescribeReplicas, PATIENCE_MS)
-    found = {}
-    for id, (message, _) in sorted(answers.items()):
+    responses = servers.ask(running, monitoring.DescribeReplicas, QUESTION_MS)
+    if late := [state for state in running if state.id not in responses]:
+        # On a busy machine a response may take longer. A missing response is reported as a problem.
+        responses |= servers.ask(late, monitoring.DescribeReplicas, PATIENCE_MS)
+    reports = {}
+    for id, (message, _) in sorted(responses.items()):
         if isinstance(message, monitoring.Replicas):
             replicas = {(own.topic, own.partition): own for own in message.replicas}
-            found[id] = BrokerReport(
+            reports[id] = BrokerReport(
                 replicas, message.notices, message.counters, message.transactions
             )
-    return found
+    return reports
 
 
 PARTITIONS_PER_MS = 1
 PAUSE_MS_MAX = 2_000
-"""After `Partitions` has composed some anew, it waits for a time that depends on their number, and
-then takes new figures. So a large cluster can be watched with little work."""
+"""After `Partitions` has built the status of some partitions, it waits for a time that depends on
+their number, and then takes new figures. So a large cluster can be watched with little work."""
 
 
 class Partitions:
     """All partitions, and what is counted over them.
 
-    What composes one snapshot after another keeps this, so that only partitions whose replicas have
-    changed are composed anew.
+    A caller that builds many snapshots keeps this object, so that only partitions whose replicas
+    have changed are built again.
     """
 
     def __init__(self) -> None:
@@ -251,7 +252,7 @@ class Partitions:
         sources = [(report, report.is_current) for report in reports.values()]
         changed: set[Key] = set()
         if image is not self._image:
-            changed = self._take_image(image, options)
+            changed = self._apply_image(image, options)
         if sources != self._sources:
             self._sources = sources
             changed = set(self._states)
@@ -269,13 +270,13 @@ class Partitions:
         }
         self._open -= changed
         for key in changed:
-            self._found[key] = self._compose(key, reports, transactions, now_ms)
+            self._found[key] = self._build_status(key, reports, transactions, now_ms)
         for report in reports.values():
             report.changed -= changed
         self.statuses = [self._found[key] for key in self._states]
         self._count()
 
-    def _take_image(self, image: ClusterImage, options: dict[str, str]) -> set[Key]:
+    def _apply_image(self, image: ClusterImage, options: dict[str, str]) -> set[Key]:
         """Returns the partitions whose metadata differ from those of the last image."""
         before, self._image = self._states, image
         self._states = {
@@ -298,7 +299,7 @@ class Partitions:
             if key[0] in moved or before.get(key) != state
         }
 
-    def _compose(
+    def _build_status(
         self, key: Key, reports: dict[int, BrokerReport], transactions: Coordinated, now_ms: int
     ) -> PartitionStatus:
         state = self._states[key]
@@ -416,7 +417,7 @@ def _broker(
 def _disk(directory: str) -> tuple[int, int] | tuple[None, None]:
     """(bytes used, bytes free) on the file system of `directory`."""
     try:
-        found = os.statvfs(directory)
+        usage = os.statvfs(directory)
     except OSError:
         return None, None
-    return (found.f_blocks - found.f_bfree) * found.f_frsize, found.f_bavail * found.f_frsize
+    return (usage.f_blocks - usage.f_bfree) * usage.f_frsize, usage.f_bavail * usage.f_frsize

@@ -40,9 +40,9 @@ class FaultHistory:
         """`clock` formats a wall clock time in ms."""
         self._clock = clock
         self._active: dict[int, Span] = {}
-        """By the number of the fault."""
+        """The spans of the active faults, by their numbers."""
         self._spans: list[Span] = []
-        """All of them, the newest last."""
+        """The spans of all faults, the newest last."""
         self._coordinator_runs = False
 
     def apply(self, event: ClusterEvent, action: Action) -> None:
@@ -61,8 +61,8 @@ class FaultHistory:
                 self._coordinator_runs = False
 
     def between(self, one: int, other: int, until: ClusterEvent, within_ms: int) -> str:
-        """Describes all faults that may have kept `one` from answering `other` in the `within_ms`
-        before `until`. Empty when there was none."""
+        """Describes all faults that may have kept `one` from responding to `other` in the
+        `within_ms` before `until`. Empty when there was none."""
         return "; ".join(
             self._describe(span)
             for span in self._spans

@@ -43,15 +43,15 @@ def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
 
 
 def held_back(
-    leader: monitoring.ReplicaState | None, known: Coordinated, now_ms: int
+    leader: monitoring.ReplicaState | None, coordinated: Coordinated, now_ms: int
 ) -> HeldBack | None:
     """None while there is no transaction, or it is young: most end within milliseconds."""
     oldest = leader.transaction if leader is not None else None
     if oldest is None:
         return None
-    found = known.get(oldest.producer_id)
-    if found is not None:
-        return HeldBack(oldest.producer_id, found.transactional_id, found.started_ms)
+    transaction = coordinated.get(oldest.producer_id)
+    if transaction is not None:
+        return HeldBack(oldest.producer_id, transaction.transactional_id, transaction.started_ms)
     if now_ms - oldest.last_timestamp < UNREPORTED_MS:
         return None
     return HeldBack(oldest.producer_id, None, oldest.last_timestamp)

@@ -11,9 +11,10 @@ from kcluster.observe.snapshot import ClusterSnapshot
 def by_transaction(snapshot: ClusterSnapshot) -> list[tuple[HeldBack, list[str]]]:
     """Each transaction that holds consumers back, with its partitions, the oldest first."""
     partitions: dict[HeldBack, list[str]] = {}
-    for each in snapshot.partitions:
-        if each.held_back is not None:
-            partitions.setdefault(each.held_back, []).append(f"{each.topic}-{each.partition}")
+    for partition in snapshot.partitions:
+        if partition.held_back is not None:
+            name = f"{partition.topic}-{partition.partition}"
+            partitions.setdefault(partition.held_back, []).append(name)
     return sorted(partitions.items(), key=lambda item: item[0].since_ms)
 
 

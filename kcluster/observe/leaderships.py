@@ -20,7 +20,7 @@ UNSAFE_SOURCES: Final = ("unclean", "lossy")
 
 class Leadership(msgspec.Struct, frozen=True):
     at_ms: int
-    """When it began, by the wall clock."""
+    """When the leadership began, by the wall clock."""
     leader: int
     leader_epoch: int
     leader_before: int

@@ -112,20 +112,20 @@ def _processes(snapshot: ClusterSnapshot) -> Iterator[Metric]:
     }
     processes = _Subjects("process", statuses)
     yield processes.gauge(
-        "kcluster_process_up", "1 while the process runs", lambda each: each.state == "running"
+        "kcluster_process_up", "1 while the process runs", lambda p: p.state == "running"
     )
     yield processes.gauge(
-        "kcluster_process_resident_memory_bytes", "Resident memory", lambda each: each.rss or None
+        "kcluster_process_resident_memory_bytes", "Resident memory", lambda p: p.rss or None
     )
     yield processes.counter(
         "kcluster_process_cpu_seconds",
         "User and system CPU time since the last start",
-        lambda each: each.cpu_ms / 1000 if each.rss else None,
+        lambda p: p.cpu_ms / 1000 if p.rss else None,
     )
     yield processes.counter(
         "kcluster_process_starts",
         "Times that the process was started since the supervisor started",
-        lambda each: each.starts,
+        lambda p: p.starts,
     )
 
 
@@ -153,7 +153,7 @@ def _brokers(snapshot: ClusterSnapshot) -> Iterator[Metric]:
 
 
 def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
-    """`counters` has those of each broker that has answered."""
+    """`counters` has those of each broker that has responded."""
     topics = _Subjects(
         "broker topic",
         {(id, name): c.topics[name] for id, c in counters.items() for name in sorted(c.topics)},
@@ -169,7 +169,7 @@ def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
     yield throttled.counter(
         "kcluster_throttled_requests",
         "Answers with a throttle time, because the client was above a quota",
-        lambda each: each.requests,
+        lambda totals: totals.requests,
     )
     yield throttled.counter(
         "kcluster_throttle_seconds", "Sum of these throttle times", lambda t: t.total_ms / 1000

@@ -33,7 +33,7 @@ RETURNS: Final = {"paused": "it was resumed", "silent": "it was back", "fault": 
 
 
 def sentence(outage: Outage, width: int = WIDTH) -> str:
-    """What began the outage, and what followed."""
+    """Describe what began the outage, and what followed."""
     text = subject(outage)
     between = ": "
     for fact in facts(outage):
@@ -44,7 +44,7 @@ def sentence(outage: Outage, width: int = WIDTH) -> str:
 
 
 def subject(outage: Outage) -> str:
-    """What began it: "broker 2 killed"."""
+    """Describe what began the outage: "broker 2 killed"."""
     ids = sorted(outage.timelines)
     names = [str(id) for id in ids if id != COORDINATOR]
     name = f"broker{'s' if len(names) > 1 else ''} {_listed(names)}" if names else ""
@@ -63,7 +63,7 @@ def subject(outage: Outage) -> str:
 
 
 def facts(outage: Outage) -> list[str]:
-    """What followed from it, the most important first."""
+    """List what followed from the outage, the most important first."""
     state = len(outage.events) + outage.more, outage.is_over
     if outage.facts[0] != state:
         outage.facts = state, [*_facts(outage)]
@@ -104,17 +104,17 @@ def _writes(outage: Outage, write: FirstWrite) -> list[str]:
         return [stopped, f"{rest} of it until a follower had left the ISR"]
     if write.tp in outage.without_leader.partitions:
         return [stopped, f"producers returned {rest} after the election"]
-    found = [f"producers moved {rest} later", stopped]
+    texts = [f"producers moved {rest} later", stopped]
     returned_ns = write.returned_ns
     if outage.kind in RETURNS and (
         write.elected_ns < returned_ns <= write.at_ns < returned_ns + FOLLOWS_NS
     ):
-        found.append(f"producers waited for the old leader until {RETURNS[outage.kind]}")
-    return found
+        texts.append(f"producers waited for the old leader until {RETURNS[outage.kind]}")
+    return texts
 
 
 def _end(outage: Outage) -> str:
-    """Whether it is over, and how long it took."""
+    """Say whether the outage is over, and how long it took."""
     returned_ns, in_sync_ns = outage.returned_ns, outage.in_sync_ns
     if not outage.is_over:
         if returned_ns:

@@ -41,10 +41,10 @@ BUSY: Final = 4
 
 WRITES_NS: Final = 60 * 10**9
 """When the first record under a new leader comes later than this after its election, nobody wanted
-to write. Producers wait for up to 30 s for the answer of a paused broker."""
+to write. Producers wait for up to 30 s for the response of a paused broker."""
 
 GUESSED_NS: Final = 10 * 10**9
-"""The same when it is not known whether the partition was written before."""
+"""This time replaces WRITES_NS when it is not known whether the partition was written before."""
 
 QUIET_MS: Final = 5_000
 """When the cluster is healthy, and no event has arrived for this long, all outages are over. It
@@ -53,11 +53,11 @@ matters only after events were missed."""
 ENDED: Final = ("killed", "stopped")
 """Kinds of outages in which a command ends the process somewhat later."""
 
-NOT_ASKED: Final = (Cause.SESSION_EXPIRED, Cause.FELL_BEHIND, Cause.LOG_FAILED)
+OF_FAULTS: Final = (Cause.SESSION_EXPIRED, Cause.FELL_BEHIND, Cause.LOG_FAILED)
 """Causes of changes that can follow from a fault."""
 
 REMOVALS: Final = (
-    *NOT_ASKED, Cause.PROCESS_ENDED, Cause.BROKER_RESTARTED, Cause.SHUTTING_DOWN,
+    *OF_FAULTS, Cause.PROCESS_ENDED, Cause.BROKER_RESTARTED, Cause.SHUTTING_DOWN,
     Cause.RECORDS_LOST, Cause.NOT_BACK_IN_TIME,
 )  # fmt: skip
 """Causes for which a broker loses a leadership or its place in an ISR, against the user's will."""
@@ -68,11 +68,11 @@ class Spans:
 
     def __init__(self) -> None:
         self.partitions: set[TopicPartition] = set()
-        """All that were in it, or still are."""
+        """The partitions that were in the state, or still are."""
         self.open: dict[TopicPartition, int] = {}
-        """Since when, by the monotonic clock in ns."""
+        """Since when each partition is in the state, by the monotonic clock in ns."""
         self.longest_ns = 0
-        """The longest time of a partition that is no longer in it."""
+        """The longest time of a partition that has left the state."""
 
     def begin(self, tp: TopicPartition, at_ns: int) -> None:
         self.partitions.add(tp)
@@ -111,9 +111,9 @@ class Outage:
         self.timelines: dict[int, Timeline] = {}
         """By the id of a process that was hit."""
         self.victims: dict[int, Victim] = {}
-        """What is known of these processes."""
+        """The times of the steps of each process that was hit, by its id."""
         self.away: set[int] = set()
-        """Those of the processes that are not back yet."""
+        """The ids of the processes that were hit and are not back yet."""
         self.written: set[TopicPartition] | None = None
         """The partitions that producers wrote to when it began. None when that is not known."""
         self.without_leader = Spans()
@@ -134,7 +134,7 @@ class Outage:
         """What `outage_texts.facts` has found, and the state to which it belongs."""
 
     def add(self, event: ClusterEvent) -> None:
-        """The event belongs to this outage."""
+        """Add an event to this outage."""
         if event is self._last:
             return
         self._last = event
@@ -164,8 +164,8 @@ class Outage:
     @property
     def returned_ns(self) -> int:
         """When the last process started again, was resumed, or had no fault any more; 0 before."""
-        each = [victim.registered or victim.served for victim in self.victims.values()]
-        return max(each, default=0) if all(each) else 0
+        times_ns = [victim.registered or victim.served for victim in self.victims.values()]
+        return max(times_ns, default=0) if all(times_ns) else 0
 
     @property
     def in_sync_ns(self) -> int:
@@ -195,9 +195,9 @@ class Outage:
 class Outages:
     def __init__(self) -> None:
         self.found: deque[Outage] = deque(maxlen=OUTAGES_MAX)
-        """Oldest first."""
+        """The last outages, the oldest first."""
         self.open: list[Outage] = []
-        """Those that are not over."""
+        """The outages that are not over."""
         self._of: dict[int, Outage] = {}
         """The outage of each process that is not back yet."""
         self._faults: dict[int, Outage] = {}
@@ -213,7 +213,7 @@ class Outages:
         """`min.insync.replicas` of each partition in `_last`; None until an event needs it."""
 
     def update(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
-        """Take the events since the last call, and the state after them."""
+        """Apply the events since the last call. `snapshot` is the state after them."""
         for event in events:
             self.apply(event)
         self._last, self._min_isrs = snapshot, None
@@ -236,11 +236,11 @@ class Outages:
             return
         match trace := trace_of(event):
             case e.Signalled("SIGKILL"):
-                self._hit("killed", event)
+                self._begin_or_extend("killed", event)
             case e.Signalled() | e.Asked():
-                self._hit("stopped", event)
+                self._begin_or_extend("stopped", event)
             case e.Paused():
-                self._hit("paused", event)
+                self._begin_or_extend("paused", event)
             case e.FaultSet():
                 self._begin_fault(event, trace)
             case e.FaultHealed(number) | e.FaultEnded(number):
@@ -253,7 +253,7 @@ class Outages:
 
     # --- processes ------------------------------------------------------------------------
 
-    def _hit(self, kind: str, event: ClusterEvent, begun_ns: int = 0) -> None:
+    def _begin_or_extend(self, kind: str, event: ClusterEvent, begun_ns: int = 0) -> None:
         """Something has happened to the process, which begins an outage or belongs to the last
         one."""
         id, at = event.broker, begun_ns or event.monotonic_ns
@@ -271,7 +271,7 @@ class Outages:
         last.add(event)
         self._follow(last, id, event.incarnation, at, has_ended=kind not in ENDED)
         if before is not None:
-            self._back(before, id)
+            self._mark_back(before, id)
         self._of[id] = last
 
     def _begin(self, kind: str, event: ClusterEvent) -> Outage:
@@ -307,14 +307,14 @@ class Outages:
                     for unfinished in [*self.open]:
                         self._end(unfinished)
                 else:
-                    self._hit("failed", event)
+                    self._begin_or_extend("failed", event)
                 return
             case e.Died() if outage is None or outage.kind not in ENDED:
                 if not is_commanded:  # a commanded end is followed by that of the coordinator
-                    self._hit("failed", event)
+                    self._begin_or_extend("failed", event)
                 return
             case e.Died() if outage and outage.victims[id].incarnation != event.incarnation:
-                self._hit("failed", event)
+                self._begin_or_extend("failed", event)
                 return
             case t.BrokerFenced(_, cause, silent_ms):
                 self._fenced.add(id)
@@ -323,7 +323,7 @@ class Outages:
                     if outage is None:
                         begun_ns = event.monotonic_ns - max(silent_ms, 0) * 10**6
                         if begun_ns > self._first_ns:  # earlier events may have the cause
-                            self._hit("silent", event, begun_ns)
+                            self._begin_or_extend("silent", event, begun_ns)
                         return
             case t.BrokerRegistered():
                 self._fenced.add(id)
@@ -335,21 +335,21 @@ class Outages:
                 self._returned(outage, event, [id])
             case e.Removed() if outage is not None:
                 outage.add(event)
-                self._back(outage, id)
+                self._mark_back(outage, id)
                 return
             case e.Started() | e.Ready() | e.Resumed() | e.Died() | e.PowerLost():
                 pass
             case _:
                 return
-        for each in {outage, *self._faults.values()}:
-            if each is not None and id in each.timelines:
-                if each is outage:
-                    each.add(event)
-                each.timelines[id].add_events([event])
-                self._check(each)
+        for affected in {outage, *self._faults.values()}:
+            if affected is not None and id in affected.timelines:
+                if affected is outage:
+                    affected.add(event)
+                affected.timelines[id].add_events([event])
+                self._check(affected)
 
     def _returned(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
-        """Nothing keeps these processes from working any more."""
+        """Record that nothing keeps these processes from working any more."""
         outage.add(event)
         for id in ids:
             victim = outage.victims[id]
@@ -370,9 +370,9 @@ class Outages:
                     and all(victim.led.values())
                 )
             if is_back:
-                self._back(outage, id)
+                self._mark_back(outage, id)
 
-    def _back(self, outage: Outage, id: int) -> None:
+    def _mark_back(self, outage: Outage, id: int) -> None:
         """The outage has no effect on the process any more, or a later outage has begun."""
         outage.away.discard(id)
         if self._of.get(id) is outage:
@@ -404,8 +404,8 @@ class Outages:
 
     def _fault_for(self, id: int) -> Outage | None:
         """The newest fault that can have an effect on the broker."""
-        found = [each for each in self._faults.values() if id in each.timelines]
-        return found[-1] if found else None
+        faults = [fault for fault in self._faults.values() if id in fault.timelines]
+        return faults[-1] if faults else None
 
     # --- partitions -----------------------------------------------------------------------
 
@@ -440,7 +440,7 @@ class Outages:
             for elected_ns in waiting.values():
                 if any(o is not outage and o.has_effect_after(elected_ns) for o in self.found):
                     outage.disturbed.add(tp)
-            self._pass_on(outage, event, waiting)
+            self._add_to_timelines(outage, event, waiting)
 
     def _elected(self, tp: TopicPartition, event: ClusterEvent, trace: t.Elected) -> None:
         owner = self._owner(trace.before, trace.cause)
@@ -450,9 +450,9 @@ class Outages:
         else:
             for outage in [*self.open]:
                 if outage.without_leader.end(tp, event.monotonic_ns):
-                    self._pass_on(outage, event, outage.timelines)
+                    self._add_to_timelines(outage, event, outage.timelines)
         if owner is not None:
-            self._pass_on(owner, event, [trace.before])
+            self._add_to_timelines(owner, event, [trace.before])
 
     def _new_isr(
         self, tp: TopicPartition, event: ClusterEvent, before: list[int], isr: list[int], cause: str
@@ -464,20 +464,20 @@ class Outages:
                     owner.below_min_isr.begin(tp, at)
                 owner.left_ns = owner.left_ns or at
                 owner.shrunk_ns[tp] = at
-                self._pass_on(owner, event, [id])
+                self._add_to_timelines(owner, event, [id])
         for outage in [*self.open]:
             if len(isr) >= min_isr and outage.below_min_isr.end(tp, at):
                 outage.add(event)
             come = [id for id, victim in outage.victims.items() if id in isr and tp in victim.out]
-            self._pass_on(outage, event, come)
+            self._add_to_timelines(outage, event, come)
 
     def _owner(self, id: int, cause: str) -> Outage | None:
         """The outage for which the broker loses a leadership or its place in an ISR."""
         if cause not in REMOVALS:
             return None
-        return self._of.get(id) or (self._fault_for(id) if cause in NOT_ASKED else None)
+        return self._of.get(id) or (self._fault_for(id) if cause in OF_FAULTS else None)
 
-    def _pass_on(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
+    def _add_to_timelines(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
         for id in [*ids]:
             outage.add(event)
             outage.timelines[id].add_events([event])

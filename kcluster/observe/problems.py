@@ -27,12 +27,12 @@ def problems(
     description: c.Description,
     image: ClusterImage | None,
     partitions: PartitionCounts,
-    answered: Collection[int],
+    responding: Collection[int],
     shortages: Iterable[str],
 ) -> list[str]:
-    """Descriptions of all problems, the worst first. `answered` has the ids of the brokers that
-    have answered."""
-    found = []
+    """Descriptions of all problems, the worst first. `responding` has the ids of the brokers that
+    have responded."""
+    texts = []
     for info in description.processes:
         name = f"broker {info.state.id}" if info.state.id != COORDINATOR else "the coordinator"
         if info.state.state != "running":
@@ -40,34 +40,34 @@ def problems(
             if info.recovered is not None:
                 done, total = info.recovered
                 how = f": {100 * done // max(total, 1)} % of its logs are recovered"
-            found.append(f"{name} is {info.state.state}{how}")
+            texts.append(f"{name} is {info.state.state}{how}")
         elif image is not None and info.state.id != COORDINATOR:
             registered = image.brokers.get(info.state.id)
             if registered is None or registered.is_fenced:
-                found.append(f"{name} is fenced")
-            elif info.state.id not in answered:
-                found.append(f"{name} runs but does not answer: see its log")
-    found = partition_problems(partitions, [*found, *shortages])
+                texts.append(f"{name} is fenced")
+            elif info.state.id not in responding:
+                texts.append(f"{name} runs but does not answer: see its log")
+    texts = partition_problems(partitions, [*texts, *shortages])
     if (registry := description.registry) is not None and registry.state != "running":
         how = f"down ({registry.last_end})" if registry.state != "starting" else registry.state
-        found.append(f"the schema registry is {how}")
+        texts.append(f"the schema registry is {how}")
     if image is None:
-        found.append("leaders and ISRs are unknown: no process could be asked for the metadata")
-    return found
+        texts.append("leaders and ISRs are unknown: no process could be asked for the metadata")
+    return texts
 
 
 def partition_problems(partitions: PartitionCounts, of_brokers: list[str]) -> list[str]:
     """The problems of partitions together with those of brokers, the worst first."""
-    found = []
+    texts = []
     if partitions.offline:
-        found.append(f"{counted(partitions.offline, 'partition')} without a leader")
-    found += of_brokers
+        texts.append(f"{counted(partitions.offline, 'partition')} without a leader")
+    texts += of_brokers
     if failed := partitions.failed_logs:
-        found.append(
+        texts.append(
             f"{counted(len(failed), 'failed log')}; restart-broker repairs them: {failed[0]}"
         )
     if under := partitions.under_replicated:
-        found.append(f"{counted(under, 'partition')} with fewer in-sync replicas than assigned")
+        texts.append(f"{counted(under, 'partition')} with fewer in-sync replicas than assigned")
     if partitions.lossy:
-        found.append(f"{counted(partitions.lossy, 'partition')} in which records may be missing")
-    return found
+        texts.append(f"{counted(partitions.lossy, 'partition')} in which records may be missing")
+    return texts

@@ -50,7 +50,7 @@ class ProcessHistories:
         """The first broker that the controller has fenced in each of its decisions."""
 
     def apply(self, event: ClusterEvent) -> None:
-        """Take the next event that is about no topic."""
+        """Apply the next event that is about no topic."""
         if event.broker == NO_BROKER and event.type != "chaos":
             return  # there are many of groups and transactions
         trace = trace_of(event)

@@ -31,7 +31,7 @@ class RecoveryDeadline:
         """The lowest distance of each part since it was first seen to be unhealthy."""
 
     def has_passed(self, now_s: float, distances: Distances) -> bool:
-        """Take the present state of the cluster, and say whether to give up."""
+        """Record the present distances, and return whether the wait should end."""
         for part, distance in () if self._is_fixed else distances:
             lowest = self._lowest.get(part)
             if lowest is None:

@@ -77,7 +77,7 @@ class Entry(msgspec.Struct):
     ended_ms: int | None = None
     """The wall clock time of the end; None when no end is stored."""
     generation: int | None = None
-    """The generation or group epoch that it has led to."""
+    """The generation or group epoch that the rebalance has led to."""
     members: int | None = None
     steps: list[Step] = []
     moves: list[Move] = []
@@ -114,17 +114,17 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
     own = [(event, trace_of(event)) for event in events if is_about(event, group)]
     places = [trace.offsets_partition for _, trace in own if isinstance(trace, t.GroupSettled)]
     led = explain(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock) if places else None
-    elections = [each for each in led.changes if each.kind == "leader"] if led else []
+    elections = [item for item in led.changes if item.kind == "leader"] if led else []
     traces = {event.seq: trace for event, trace in own}
     reader = _Reader([event for event in events if event.type == "topic"], clock)
     merged: Iterable[Change | ClusterEvent] = heapq.merge(
         elections, (event for event, _ in own), key=attrgetter("at_ms")
     )
-    for each in merged:
-        if isinstance(each, Change):
-            reader.elected(each)
+    for item in merged:
+        if isinstance(item, Change):
+            reader.elected(item)
         else:
-            reader.apply(each, traces[each.seq])
+            reader.apply(item, traces[item.seq])
     first = first_after_loss(events)
     begins_ms = first.at_ms if first else events[0].at_ms if events else 0
     returned = returned_records(event for event, _ in own)

@@ -61,7 +61,7 @@ class ReturnedRecords(msgspec.Struct, frozen=True):
 def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
     """The ranges that were delivered most often come first, and of those the newest. `events` are
     in journal order."""
-    found: dict[int, ReturnedRecords] = {}
+    ranges: dict[int, ReturnedRecords] = {}
     recent: defaultdict[tuple[str, str, int], deque[tuple[int, ReturnedRecords]]]
     recent = defaultdict(lambda: deque(maxlen=SEARCHED))
     for event in events:
@@ -74,28 +74,28 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
                 # Otherwise the offsets of the group were reset, and the count has begun again.
                 if each.last.count < now.delivery_count and not each.is_archived:
                     deliveries[:0] = each.deliveries
-                    found.pop(seq, None)
+                    ranges.pop(seq, None)
                 break
-        found[event.seq] = ReturnedRecords(
+        ranges[event.seq] = ReturnedRecords(
             now.group, now.topic, now.partition, now.first_offset, now.last_offset,
             now.delivery_limit, now.is_archived, deliveries,
         )  # fmt: skip
-        earlier.appendleft((event.seq, found[event.seq]))
-    return sorted(found.values(), key=lambda each: (-each.last.count, -each.last.at_ms))
+        earlier.appendleft((event.seq, ranges[event.seq]))
+    return sorted(ranges.values(), key=lambda each: (-each.last.count, -each.last.at_ms))
 
 
-def returned_lines(found: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
+def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
     """(time, kind, text) of the lines about the first ranges. The kinds are those of
     `rebalances.Said`."""
-    for each in found[:SHOWN]:
+    for each in ranges[:SHOWN]:
         what = f"{each.topic}-{each.partition} {offsets_text(each.first_offset, each.last_offset)}"
         end = "archived" if each.is_archived else "came back"
         count = f"after delivery {each.last.count} of {each.delivery_limit}"
         yield each.last.at_ms, "head", printable(f"{what} in group {each.group}: {end} {count}")
-        for one in each.deliveries:
-            kind = "late" if one.cause == t.Returned.LOCK_EXPIRED else "step"
-            text = f"delivery {one.count}: {return_text(one.cause, one.member)}"
-            yield one.at_ms, kind, printable(text)
-    if len(found) > SHOWN:
-        more = counted(len(found) - SHOWN, "more range")
+        for delivery in each.deliveries:
+            kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
+            text = f"delivery {delivery.count}: {return_text(delivery.cause, delivery.member)}"
+            yield delivery.at_ms, kind, printable(text)
+    if len(ranges) > SHOWN:
+        more = counted(len(ranges) - SHOWN, "more range")
         yield None, "summary", f"and {more} of records; they are events of the type {TYPE}"

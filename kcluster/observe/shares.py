@@ -24,25 +24,25 @@ def in_flight(
 ) -> dict[str, InFlight]:
     """The state of each partition of this group, or of all, by the name of the group.
 
-    What a broker does not answer in time is left out. Raises UsageError when the supervisor does
-    not answer."""
+    A broker that does not respond in time is left out. Raises UsageError when the supervisor does
+    not respond."""
     running = running_brokers(control.states())
-    answers = servers.ask(running, lambda number: DescribeShares(number, group))
+    responses = servers.ask(running, lambda number: DescribeShares(number, group))
     return newest(
         state
-        for answer, _ in answers.values()
-        if isinstance(answer, Shares)
-        for state in answer.partitions
+        for response, _ in responses.values()
+        if isinstance(response, Shares)
+        for state in response.partitions
     )
 
 
 def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
     """One state of each partition: that of its leader, which alone knows the locks, or else the
     stored one. Of two leaders, one is deposed, and its start offset cannot be the higher one."""
-    found: dict[str, InFlight] = {}
-    for each in sorted(states, key=lambda s: (s.topic, s.partition, s.is_live, s.start_offset)):
-        found.setdefault(each.group, {})[TopicPartition(each.topic, each.partition)] = each
-    return found
+    groups: dict[str, InFlight] = {}
+    for state in sorted(states, key=lambda s: (s.topic, s.partition, s.is_live, s.start_offset)):
+        groups.setdefault(state.group, {})[TopicPartition(state.topic, state.partition)] = state
+    return groups
 
 
 def count(ranges: Iterable[ShareRange]) -> int:
@@ -62,14 +62,14 @@ def holder(held: ShareRange) -> str:
 
 def repeated_text(states: Iterable[SharePartitionState]) -> str:
     """A sentence about the unfinished records that have come back most often; empty if none has."""
-    found = [
+    candidates = [
         (each.delivery_count - (each.state == ACQUIRED), state, each)
         for state in states
         for each in unfinished(state)
     ]
-    if not any(returns for returns, _, _ in found):
+    if not any(returns for returns, _, _ in candidates):
         return ""
-    _, state, worst = max(found, key=lambda item: item[0])
+    _, state, worst = max(candidates, key=lambda item: item[0])
     what = f"{state.topic}-{state.partition} {offsets_text(worst.first_offset, worst.last_offset)}"
     count_text = f"{worst.delivery_count} of {state.delivery_limit}"
     if worst.state == ACQUIRED:

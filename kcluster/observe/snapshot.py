@@ -1,7 +1,7 @@
 """The state of a cluster as one value, which `status`, `top` and the metrics show.
 
 `composing.py` makes it for a local cluster, and the package `external` for any other Kafka. Fields
-are None where a source did not answer.
+are None where a source did not respond.
 
 Tools read these field names from the JSON output, so they do not change. `SCHEMA` rises when the
 meaning of a field changes.
@@ -113,23 +113,23 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     last_end: str = ""
     """How the process last ended, for users."""
     leads: int = 0
-    """Number of partitions that it leads."""
+    """The number of partitions that the broker leads."""
     replicas: int = 0
     size: int | None = None
     """Size of its logs in bytes."""
     segments: int | None = None
     max_lag: int | None = None
     counters: monitoring.Counters | None = None
-    """Counters since this incarnation started. None when the broker does not answer."""
+    """Counters since this incarnation started. None when the broker does not respond."""
     rack: str | None = None
-    """The rack with which it registered."""
+    """The rack with which the broker registered."""
     disk_used: int | None = None
     """Bytes used on the file system of its data directory, by all programs. None when the operating
     system does not say."""
     disk_free: int | None = None
     """Bytes that the broker can still write on that file system."""
     unrecovered_bytes: int | None = None
-    """While it recovers its logs at a start: the bytes that are left."""
+    """The bytes that are left while the broker recovers its logs at a start."""
 
     @property
     def disk_share(self) -> float | None:
@@ -159,14 +159,14 @@ class SupervisorStatus(msgspec.Struct, frozen=True):
 
 
 class ExternalStatus(msgspec.Struct, frozen=True):
-    """What is special about a snapshot that was composed from Kafka's requests alone.
+    """What is special about a snapshot that was built from Kafka's requests alone.
 
     Such a snapshot knows no processes, segments, counters and faults. Its supervisor and its
     coordinator are placeholders, and a broker's state is running, fenced or gone.
     """
 
     every_ms: int = 0
-    """The time between two looks at brokers, leaders and ISRs."""
+    """The time between two requests for brokers, leaders and ISRs."""
     controller: int | None = None
     """The id of the active controller, which need not be a broker."""
     unknown: dict[str, str] = {}
@@ -174,12 +174,13 @@ class ExternalStatus(msgspec.Struct, frozen=True):
     for some brokers or topics only. The parts are "offsets", "follower lag", "sizes", "settings",
     "controller", "reassignments", "ELR", "transactions", "fenced brokers", "ISR" and "groups"."""
     offsets_every_ms: int = 0
-    """The time between two looks at the offsets of a partition that is not visible."""
+    """The time between two requests for the offsets of a partition that is not visible."""
     records_per_s: dict[str, dict[int, float]] = {}
     """How fast high watermarks rise, by topic and partition. A partition is left out until its
-    offsets were seen twice, and while it has no leader that answers."""
+    offsets were seen twice, and while it has no leader that responds."""
     silent: dict[int, str] = {}
-    """The brokers that the cluster lists but that do not answer this client, with the reason."""
+    """The brokers that the cluster lists but that do not respond to this client, with the
+    reason."""
 
     def unknown_by_reason(self) -> dict[str, str]:
         """For each reason in `unknown`, the names of its parts with commas between them."""
@@ -227,7 +228,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
         return self.health == "ok"
 
     def partition(self, topic: str, number: int | None) -> PartitionStatus | None:
-        """None when there is no such partition."""
+        """Find a partition. Returns None when there is no such partition."""
         return next(
             (each for each in self.partitions if (each.topic, each.partition) == (topic, number)),
             None,

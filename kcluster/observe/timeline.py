@@ -59,20 +59,21 @@ class Victim:
         self.signalled = 0
         self.died = 0
         self.was_fenced = False
-        """Whether it was fenced already when it was killed."""
+        """Whether the broker was fenced already when it was killed."""
         self.detected = 0
         self.registered = 0
         self.unfenced = 0
         self.served = 0
         """When the next incarnation of the coordinator was ready."""
         self.led: dict[TopicPartition, int] = {}
-        """The partitions that it led when it was killed, with the time of their next election."""
+        """The partitions that the broker led when it was killed, with the time of their next
+        election."""
         self.held: set[TopicPartition] = set()
-        """Partitions of which it has a replica."""
+        """The partitions of which the broker has a replica."""
         self.out: set[TopicPartition] = set()
-        """Those of `held` in whose ISR it is not now."""
+        """The partitions of `held` whose ISR lacks the broker now."""
         self.back: dict[TopicPartition, int] = {}
-        """When it returned to an ISR that it had been removed from."""
+        """When the broker returned to each ISR that it had been removed from."""
         self.writes: dict[TopicPartition, int] = {}
         """When the first records were committed under the next leader."""
         self.late: set[str] = set()
@@ -131,7 +132,7 @@ class Timeline:
     # --- input ----------------------------------------------------------------------------
 
     def add_kill(self, moments: Iterable[Moment]) -> None:
-        """The supervisor's answer to the kill. Call this before `add_events`."""
+        """The supervisor's response to the kill. Call this before `add_events`."""
         for moment in moments:
             victim = self.victims[moment.id]
             victim.incarnation = moment.incarnation
@@ -243,8 +244,8 @@ class Timeline:
                     if at >= victim.signalled:
                         victim.writes.setdefault(tp, at)
             case t.TopicDeleted():
-                known = set(self._epochs).union(*(each.held for each in self.victims.values()))
-                for tp in [tp for tp in known if tp.topic == event.topic]:
+                partitions = set(self._epochs).union(*(each.held for each in self.victims.values()))
+                for tp in [tp for tp in partitions if tp.topic == event.topic]:
                     self._forget(tp)
 
     def _elected(self, victim: Victim, tp: TopicPartition, trace: t.Elected, at: int) -> None:
@@ -308,8 +309,8 @@ class Timeline:
     def steps(self) -> list[Step]:
         """The steps that have happened, sorted by time."""
         begin = min(victim.signalled for victim in self.victims.values())
-        found = [step for victim in self.victims.values() for step in _steps(victim, begin)]
-        return sorted(found, key=lambda step: step.ms)
+        steps = [step for victim in self.victims.values() for step in _steps(victim, begin)]
+        return sorted(steps, key=lambda step: step.ms)
 
 
 def _some(partitions: list[str]) -> str:
@@ -330,22 +331,22 @@ def _steps(victim: Victim, begin: int) -> list[Step]:
     def step_of_all(event: str, times: dict[TopicPartition, int]) -> Step:
         """A step that is done when it has happened in all of these partitions."""
         last, first_ms = max(times, key=lambda tp: times[tp]), ms(min(times.values()))
-        found = step(event, times[last], len(times))
-        return msgspec.structs.replace(found, first_ms=first_ms, partition=str(last))
+        steps = step(event, times[last], len(times))
+        return msgspec.structs.replace(steps, first_ms=first_ms, partition=str(last))
 
     plain = [(name, getattr(victim, name)) for name in ("signalled", "died", "detected")]
-    found = [step(event, at) for event, at in plain if at]
+    steps = [step(event, at) for event, at in plain if at]
     if victim.id != COORDINATOR and victim.is_reached("elected"):
         led = victim.led
-        found.append(step_of_all("elected", led) if led else step("elected", victim.detected, 0))
+        steps.append(step_of_all("elected", led) if led else step("elected", victim.detected, 0))
     writes = {tp: at for tp, at in victim.writes.items() if victim.led.get(tp)}
     if writes:
         tp = min(writes, key=lambda tp: writes[tp])
-        found.append(Step("first_write", victim.id, ms(writes[tp]), len(writes), partition=str(tp)))
+        steps.append(Step("first_write", victim.id, ms(writes[tp]), len(writes), partition=str(tp)))
     if victim.registered:
-        found.append(step("registered", victim.registered))
+        steps.append(step("registered", victim.registered))
     if victim.back and not victim.out:
-        found.append(step_of_all("in_sync", victim.back))
+        steps.append(step_of_all("in_sync", victim.back))
     if victim.is_reached("recovered"):
-        found.append(step("recovered", victim.recovered))
-    return found
+        steps.append(step("recovered", victim.recovered))
+    return steps

@@ -1,4 +1,4 @@
-"""Follows a running cluster: composes snapshots and events from what its processes push.
+"""Follows a running cluster: builds snapshots and events from what its processes push.
 
     supervisor   Watch -> Description at 1 Hz and at each change; Follow -> events
     coordinator  Watch -> Image when the metadata changed
@@ -62,9 +62,9 @@ class _Source:
         self.request = 0
         self.expected = 0
         """The `number` of its next message."""
-        self.asked_s = 0.0
+        self.requested_s = 0.0
 
-    def ask(self, message: bus.Message) -> None:
+    def send(self, message: bus.Message) -> None:
         envelope = bus.Envelope(0, 0, self.state.id, self.state.incarnation, message)
         with contextlib.suppress(zmq.Again):
             self.socket.send(bus.encode(envelope), zmq.NOBLOCK)
@@ -95,15 +95,15 @@ class Watch(ZmqClient):
         self._numbers = itertools.count(1)
         self._follows, self._watches = next(self._numbers), next(self._numbers)
         self._encoder = msgspec.msgpack.Encoder()
-        self._asked_s = 0.0
-        self._heard_s = time.monotonic()
+        self._requested_s = 0.0
+        self._received_s = time.monotonic()
         self._sources: dict[tuple[int, int], _Source] = {}
         """By (id, incarnation)."""
         self._description: c.Description | None = None
         self._has_new_state = False
         """Whether the state of a process has changed since the last update."""
         self._image: ClusterImage | None = None
-        self._image_asked_s = 0.0
+        self._image_requested_s = 0.0
         self._reports: dict[int, BrokerReport] = {}
         self._partitions = Partitions()
         self._events: list[ClusterEvent] = []
@@ -120,7 +120,7 @@ class Watch(ZmqClient):
             now_s = time.monotonic()
             if now_s >= due_s and self._is_complete(now_s):
                 break
-            if now_s - self._heard_s > SILENT_S or self._is_gone(now_s):
+            if now_s - self._received_s > SILENT_S or self._is_gone(now_s):
                 raise lost(self.name, self._pid)
             wait_s = due_s - now_s if due_s > now_s else 0.01
             self._receive(max(1, int(wait_s * 1000)))
@@ -134,51 +134,51 @@ class Watch(ZmqClient):
     def _is_gone(self, now_s: float) -> bool:
         """Whether the supervisor has ended or is stopped. A running one sends something each
         second."""
-        if not self._pid or now_s - self._heard_s < GONE_S:
+        if not self._pid or now_s - self._received_s < GONE_S:
             return False
         return process_table.is_stopped(self._pid) or not process_table.is_alive(self._pid)
 
     def _is_complete(self, now_s: float) -> bool:
-        """Whether all processes have answered once, or have had enough time for it."""
+        """Whether all processes have responded once, or have had enough time for it."""
         if self._description is None:
             return False
         if self._seen_s or all(source.expected for source in self._sources.values()):
             return True
-        first_s = min((source.asked_s for source in self._sources.values()), default=now_s)
+        first_s = min((source.requested_s for source in self._sources.values()), default=now_s)
         return now_s - first_s > max(self._interval_ms / 1000, 1.0)
 
     # --- requests -------------------------------------------------------------------------
 
     def _renew(self) -> None:
         now_s = time.monotonic()
-        if now_s - self._asked_s > RENEW_S or not self._asked_s:
-            self._asked_s = now_s
+        if now_s - self._requested_s > RENEW_S or not self._requested_s:
+            self._requested_s = now_s
             for number, command in (
                 (self._follows, c.Follow(self._after, LEASE_MS)),
                 (self._watches, c.Watch(lease_ms=LEASE_MS)),
             ):
                 self._supervisor.send(self._encoder.encode(c.Asked(number, command)), zmq.NOBLOCK)
         for source in self._sources.values():
-            if now_s - source.asked_s > RENEW_S:
-                self._ask(source, source.request)
-        self._ask_brokers_for_image(now_s)
+            if now_s - source.requested_s > RENEW_S:
+                self._request_pushes(source, source.request)
+        self._request_image_from_brokers(now_s)
 
-    def _ask(self, source: _Source, request: int) -> None:
-        source.asked_s = time.monotonic()
+    def _request_pushes(self, source: _Source, request: int) -> None:
+        source.requested_s = time.monotonic()
         if request != source.request:
             source.request, source.expected = request, 0
-        source.ask(monitoring.Watch(request, self._interval_ms, LEASE_MS))
+        source.send(monitoring.Watch(request, self._interval_ms, LEASE_MS))
 
-    def _ask_brokers_for_image(self, now_s: float) -> None:
-        if self._description is None or now_s - self._image_asked_s < IMAGE_AGAIN_S:
+    def _request_image_from_brokers(self, now_s: float) -> None:
+        if self._description is None or now_s - self._image_requested_s < IMAGE_AGAIN_S:
             return
         if any(id == COORDINATOR for id, _ in self._sources):
             return
-        self._image_asked_s = now_s
+        self._image_requested_s = now_s
         for source in self._sources.values():
-            source.ask(monitoring.DescribeImage(0))
+            source.send(monitoring.DescribeImage(0))
 
-    # --- answers --------------------------------------------------------------------------
+    # --- responses ------------------------------------------------------------------------
 
     def _receive(self, wait_ms: int) -> None:
         for socket, _ in self._poller.poll(wait_ms):
@@ -191,17 +191,17 @@ class Watch(ZmqClient):
 
     def _receive_from_supervisor(self) -> None:
         while self._supervisor.poll(0):
-            answer = ANSWERS.decode(self._supervisor.recv()).answer
-            self._heard_s = time.monotonic()
-            match answer:
+            response = ANSWERS.decode(self._supervisor.recv()).answer
+            self._received_s = time.monotonic()
+            match response:
                 case c.NewEvents(events):
                     new = [event for event in events if event.seq > self._after]
                     if new:
                         self._after = new[-1].seq
                         self._events += new
                 case c.Description():
-                    before, self._description = self._description, answer
-                    states = [info.state for info in answer.processes]
+                    before, self._description = self._description, response
+                    states = [info.state for info in response.processes]
                     if before is not None and states != [info.state for info in before.processes]:
                         self._has_new_state = True
                     self._update_sources(states)
@@ -224,7 +224,7 @@ class Watch(ZmqClient):
                 source = _Source(make_dealer(self._context, state.endpoint), state)
                 self._sources[key] = source
                 self._poller.register(source.socket, zmq.POLLIN)
-                self._ask(source, next(self._numbers))
+                self._request_pushes(source, next(self._numbers))
 
     def _receive_from(self, source: _Source) -> None:
         while source.socket.poll(0):
@@ -234,29 +234,28 @@ class Watch(ZmqClient):
                 continue
             if message.request != source.request:
                 if isinstance(message, monitoring.Image) and message.request == 0:
-                    self._take_image(message, payload)
+                    self._apply_image(message, payload)
                 continue
             if message.number != source.expected:
                 if message.number > source.expected:
-                    self._ask(source, next(self._numbers))
+                    self._request_pushes(source, next(self._numbers))
                 continue
             source.expected += 1
             if isinstance(message, monitoring.Image):
-                self._take_image(message, payload, is_controllers=True)
+                self._apply_image(message, payload, is_controllers=True)
             else:
-                self._take_replicas(source, message)
+                self._apply_replicas(source, message)
 
-    def _take_image(
+    def _apply_image(
         self, message: monitoring.Image, payload: list[bytes], *, is_controllers: bool = False
     ) -> None:
         if not payload:
             return
-        known = self._image
-        if known is not None and not is_controllers and known.next_offset > message.metadata_offset:
-            return
-        self._image = image_of(message.metadata_offset, payload)
+        is_older = self._image is not None and self._image.next_offset > message.metadata_offset
+        if is_controllers or not is_older:
+            self._image = image_of(message.metadata_offset, payload)
 
-    def _take_replicas(self, source: _Source, message: monitoring.Replicas) -> None:
+    def _apply_replicas(self, source: _Source, message: monitoring.Replicas) -> None:
         report = self._reports.get(source.state.id)
         if message.number == 0 or report is None:
             report = self._reports[source.state.id] = BrokerReport({})
@@ -266,7 +265,7 @@ class Watch(ZmqClient):
 def watch(name: str, *, interval_ms: int = 250, after: int = -1) -> Watch:
     """Watch the cluster of this name. `after` is the number of the last event that the caller has;
     -1 for none. Raises UsageError when the cluster does not run."""
-    found = running_cluster(name)
+    cluster = running_cluster(name)
     return Watch(
-        name, found.control_endpoint, found.supervisor_pid, interval_ms=interval_ms, after=after
+        name, cluster.control_endpoint, cluster.supervisor_pid, interval_ms=interval_ms, after=after
     )

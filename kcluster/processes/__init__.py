@@ -46,5 +46,5 @@ Servers
 
 Commands without a supervisor
     check_machine, check_cluster   the checks of `kcluster doctor`
-    force                          kills a cluster whose supervisor does not answer
+    force                          kills a cluster whose supervisor does not respond
 """

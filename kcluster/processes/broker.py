@@ -21,7 +21,7 @@ from kcluster.world.kafka_server import KafkaServer
 from kcluster.world.shortages import find_shortages
 
 REGISTRATION_POLL_S = 0.1
-"""How often a broker whose machine has failed looks whether it has registered again."""
+"""How often a broker whose machine has failed checks whether it has registered again."""
 
 
 def run(arguments: ServerArguments) -> int:
@@ -79,14 +79,14 @@ def run(arguments: ServerArguments) -> int:
         f"broker {arguments.id} starts after a {restart} end, on port {world.server.port}"
     )
 
-    def look_for_registration() -> None:
+    def check_registration() -> None:
         if core.epoch >= 0:
             record_reported(data_dir, boot_id)
         else:
-            runtime.loop.call_later(REGISTRATION_POLL_S, look_for_registration)
+            runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
 
     if restart == "lossy":
-        runtime.loop.call_later(REGISTRATION_POLL_S, look_for_registration)
+        runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
 
     def start(turn: Turn) -> None:
         def report(done_bytes: int, total_bytes: int) -> None:
@@ -105,7 +105,7 @@ def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings
     from kcluster.wire.certificate_names import subject_of  # noqa: PLC0415
     from kcluster.world.handshakes import Certificates  # noqa: PLC0415
 
-    # As in Kafka (ChannelBuilders.create), clients that sign in show no certificate.
+    # As in Kafka (ChannelBuilders.create), clients that authenticate show no certificate.
     client_auth = "none" if arguments.security.mechanisms else settings.text("ssl.client.auth")
     # Stored rules may be invalid. They then refuse certificates, and do not stop the broker.
     rules = settings.text("ssl.principal.mapping.rules")

@@ -89,7 +89,7 @@ def hosts_of(cluster: ClusterFile) -> list[str]:
     """The hosts and addresses by which clients may know the brokers of this cluster."""
     from kcluster.processes.listeners import own_addresses  # noqa: PLC0415 - slows `issuing.py` down
 
-    found = dict.fromkeys(COMMON_NAMES)
+    hosts = dict.fromkeys(COMMON_NAMES)
     for host in (
         *cluster.hosts,
         *cluster.bridges,
@@ -97,10 +97,10 @@ def hosts_of(cluster: ClusterFile) -> list[str]:
         *(name for other in cluster.listeners for name in (other.host, other.advertise)),
     ):
         if host in WILDCARDS:
-            found |= dict.fromkeys([*own_addresses(), socket.gethostname()])
+            hosts |= dict.fromkeys([*own_addresses(), socket.gethostname()])
         elif host:
-            found[host.partition("%")[0]] = None
-    return list(found)
+            hosts[host.partition("%")[0]] = None
+    return list(hosts)
 
 
 def addresses_of(cluster: ClusterFile) -> list[str]:

@@ -33,22 +33,22 @@ def check_cluster(name: str) -> Iterator[Finding]:
     pid = None
     directory = locate(name)
     try:
-        known = read_cluster(directory)
+        stored = read_cluster(directory)
     except UsageError as error:
         yield Finding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
-    if known is None and is_data_missing(name):
+    if stored is None and is_data_missing(name):
         away = data_missing(name)
         yield Finding(what, WRONG, f"its data in {directory} is missing; {away.why}", away.hint)
-    elif known is None:
+    elif stored is None:
         others = [other for other, _ in list_clusters()]
         text = f"does not exist; others are {', '.join(others)}" if others else "does not exist yet"
         yield Finding(what, OK, text, f"kcluster up -c {name}")
     elif (pid := holder(directory)) is not None:
         yield from _check_running(name, pid)
     else:
-        yield from _check_stopped(name, directory, known)
-    if known is not None and known.security.has_tls:
+        yield from _check_stopped(name, directory, stored)
+    if stored is not None and stored.security.has_tls:
         yield from _check_certificate(name, security_dir(directory), is_running=pid is not None)
     if stale := left_by_older_versions():
         text = f"{len(stale)} socket directories of supervisors that have ended"
@@ -80,26 +80,27 @@ def _check_running(name: str, pid: int) -> Iterator[Finding]:
     what = f"cluster {name}"
     try:
         with connect(name) as control, BusClient() as servers:
-            found = ask_snapshot(control, servers)
+            snapshot = ask_snapshot(control, servers)
     except UsageError as error:
         yield Finding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
-    running = sum(broker.state == "running" for broker in found.brokers)
-    brokers = counted(len(found.brokers), "broker")
-    text = f"{found.health}, {running} of {brokers} running, supervisor pid {pid}"
-    if found.is_healthy:
+    running = sum(broker.state == "running" for broker in snapshot.brokers)
+    brokers = counted(len(snapshot.brokers), "broker")
+    text = f"{snapshot.health}, {running} of {brokers} running, supervisor pid {pid}"
+    if snapshot.is_healthy:
         yield Finding(what, OK, text)
     else:
-        yield Finding(what, WRONG, f"{text}: {'; '.join(found.problems)}", _repair(name, found))
-    for notice in found.notices:
+        problems = "; ".join(snapshot.problems)
+        yield Finding(what, WRONG, f"{text}: {problems}", _repair(name, snapshot))
+    for notice in snapshot.notices:
         yield Finding(what, WARNING, notice, f"kcluster verify -c {name}")
 
 
-def _repair(name: str, found: ClusterSnapshot) -> str:
-    paused = [str(broker.id) for broker in found.brokers if broker.state == "paused"]
+def _repair(name: str, snapshot: ClusterSnapshot) -> str:
+    paused = [str(broker.id) for broker in snapshot.brokers if broker.state == "paused"]
     if paused:
         return f"kcluster resume-broker {' '.join(paused)} -c {name}"
-    ended = [str(b.id) for b in found.brokers if b.state in ("killed", "stopped", "failed")]
+    ended = [str(b.id) for b in snapshot.brokers if b.state in ("killed", "stopped", "failed")]
     if ended:
         return f"kcluster start-broker {' '.join(ended)} -c {name}"
     return f"kcluster status -c {name}"
@@ -108,14 +109,15 @@ def _repair(name: str, found: ClusterSnapshot) -> str:
 # --- stopped clusters -----------------------------------------------------------------------
 
 
-def _check_stopped(name: str, directory: Path, known: ClusterFile) -> Iterator[Finding]:
+def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[Finding]:
     what = f"cluster {name}"
-    if known.supervisor_pid or known.control_endpoint:
-        text = f"its supervisor (pid {known.supervisor_pid}) ended without a clean stop"
+    if stored.supervisor_pid or stored.control_endpoint:
+        text = f"its supervisor (pid {stored.supervisor_pid}) ended without a clean stop"
         yield Finding(what, WARNING, text, f"kcluster up -c {name}, which recovers the logs")
     else:
-        yield Finding(what, OK, f"stopped, {counted(len(known.brokers), 'broker')}, in {directory}")
-    for id in (COORDINATOR, *(broker.id for broker in known.brokers)):
+        brokers = counted(len(stored.brokers), "broker")
+        yield Finding(what, OK, f"stopped, {brokers}, in {directory}")
+    for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
         place = directory / process_name(id)
         if is_locked(place):
             pid = holder(place)
@@ -123,17 +125,17 @@ def _check_stopped(name: str, directory: Path, known: ClusterFile) -> Iterator[F
             text = f"{place} is locked by {who}, although its supervisor has ended"
             yield Finding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
     try:
-        check_hosts(known)
+        check_hosts(stored)
     except UsageError as error:
         yield Finding("addresses", WRONG, f"{error.what}; {error.why}", error.hint)
     taken = []
-    for broker in known.brokers:
-        problem = broker_port_problem(known, broker.port)
+    for broker in stored.brokers:
+        problem = broker_port_problem(stored, broker.port)
         if problem is not None:
             taken.append(f"broker {broker.id}: {problem}")
     if taken:
         hint = f"end that program, or kcluster up -c {name} --any-port"
         yield Finding("ports", WRONG, "; ".join(taken), hint)
     else:
-        ports = ", ".join(str(broker.port) for broker in known.brokers)
-        yield Finding("ports", OK, f"{ports} are free on {', '.join(known.hosts)}")
+        ports = ", ".join(str(broker.port) for broker in stored.brokers)
+        yield Finding("ports", OK, f"{ports} are free on {', '.join(stored.hosts)}")

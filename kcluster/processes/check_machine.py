@@ -96,9 +96,9 @@ def requirements() -> list[str]:
     assert kcluster.__file__ is not None
     project = Path(kcluster.__file__).parent.parent / "pyproject.toml"
     try:
-        found = tomllib.loads(project.read_text("utf-8"))["project"]
-        if found["name"] == "kcluster":
-            return [line for line in found["dependencies"] if ";" not in line]
+        metadata = tomllib.loads(project.read_text("utf-8"))["project"]
+        if metadata["name"] == "kcluster":
+            return [line for line in metadata["dependencies"] if ";" not in line]
     except (OSError, KeyError, tomllib.TOMLDecodeError):
         pass
     try:
@@ -112,13 +112,13 @@ def check_extra(name: str) -> Finding:
     """A missing extra is only a warning, because clusters run without it."""
     extra = EXTRAS[name]
     # The command of uv removes the extras that it does not name, so each hint names all.
-    found = check_dependencies(list(extra.modules), *EXTRAS)
-    verdict = OK if found.verdict == OK else WARNING
-    return Finding("extra", verdict, f"{name}, for {extra.purpose}: {found.text}", found.hint)
+    finding = check_dependencies(list(extra.modules), *EXTRAS)
+    verdict = OK if finding.verdict == OK else WARNING
+    return Finding("extra", verdict, f"{name}, for {extra.purpose}: {finding.text}", finding.hint)
 
 
 def check_dependencies(wanted: list[str], *extras: str) -> Finding:
-    found, problems, missing = [], [], []
+    present, problems, missing = [], [], []
     for line in wanted:
         name = package_of(line)
         try:
@@ -127,7 +127,7 @@ def check_dependencies(wanted: list[str], *extras: str) -> Finding:
             problems.append(f"{name} is missing")
             missing.append(line)
             continue
-        found.append(f"{name} {version}")
+        present.append(f"{name} {version}")
         bounds = line[len(name) :]
         if not fits(version, bounds):
             problems.append(f"{name} {version} is not {bounds.strip()}")
@@ -135,7 +135,7 @@ def check_dependencies(wanted: list[str], *extras: str) -> Finding:
     if problems:
         hint = install_command(missing, *extras)
         return Finding("dependencies", WRONG, "; ".join(problems), hint)
-    return Finding("dependencies", OK, ", ".join(found) or "the list of dependencies is missing")
+    return Finding("dependencies", OK, ", ".join(present) or "the list of dependencies is missing")
 
 
 def fits(version: str, bounds: str) -> bool:

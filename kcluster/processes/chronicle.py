@@ -1,4 +1,4 @@
-"""Describes what happens in a cluster as events, which `kcluster events` and the screen show.
+"""Describes what happens in a cluster as events, which `kcluster events` and the TUI show.
 
     traces of server processes --.
     starts, ends, commands ------+--> Chronicle --> journal on disk, and clients that follow events

@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 MOST_MS: Final = 100 * 365 * 86_400_000
 """How far the clock can be ahead: 100 years. Many clients cannot represent much later times."""
 
-ASK_AGAIN_MS: Final = 200
+RETRY_MS: Final = 200
 """When a message may be lost, it is sent again."""
 
 
 ALIVE: Final = ("starting", "running")
-"""The states in which the coordinator will answer."""
+"""The states in which the coordinator will respond."""
 
 
 class ClockCommands:
@@ -54,16 +54,16 @@ class ClockCommands:
                 f"kcluster {repair} --coordinator -c {name}",
             )
         async with self._lock:
-            last_event = supervisor.chronicle.next_seq - 1
-            # The first answer says how far the clock is ahead already.
-            is_silent = await self._ask([COORDINATOR], 0, deadline)
+            last_event = supervisor.recorder.next_seq - 1
+            # The first response says how far the clock is ahead already.
+            is_silent = await self._send_until_confirmed([COORDINATOR], 0, deadline)
             ahead_ms = coordinator.ahead_ms + command.by_ms
             if ahead_ms > MOST_MS:
                 raise InvalidInput(
                     "the clock was not moved", "it can be at most 100 years ahead",
                     f"kcluster clock advance 7d -c {name}",
                 )  # fmt: skip
-            if is_silent or await self._ask([COORDINATOR], ahead_ms, deadline):
+            if is_silent or await self._send_until_confirmed([COORDINATOR], ahead_ms, deadline):
                 raise UsageError(
                     "the clock may not have been moved",
                     f"the coordinator has not answered; it is {coordinator.state}",
@@ -76,13 +76,15 @@ class ClockCommands:
             ]
             # In the second round, followers delete what their leaders have deleted in the first,
             # and offsets expire that were in a transaction of another broker.
-            unfinished = await self._ask(running, ahead_ms, deadline)
-            unfinished = unfinished or await self._ask(running, ahead_ms, deadline)
+            unfinished = await self._send_until_confirmed(running, ahead_ms, deadline)
+            unfinished = unfinished or await self._send_until_confirmed(running, ahead_ms, deadline)
         return c.ClockAdvanced(ahead_ms, self._events_after(last_event), unfinished)
 
-    async def _ask(self, ids: list[int], ahead_ms: int, deadline: int) -> list[int]:
-        """Send `MoveClock` to these processes until all have answered. Brokers that end meanwhile
-        do not count. Returns the ids of those that have not answered in time."""
+    async def _send_until_confirmed(
+        self, ids: list[int], ahead_ms: int, deadline: int
+    ) -> list[int]:
+        """Send `MoveClock` to these processes until all have responded. Brokers that end meanwhile
+        do not count. Returns the ids of those that have not responded in time."""
         supervisor = self._supervisor
         self._number += 1
         while True:
@@ -99,4 +101,4 @@ class ClockCommands:
             if not waiting or is_lost or now_ms() >= deadline:
                 return waiting
             supervisor.send(waiting, MoveClock(self._number, ahead_ms))
-            await supervisor.waiting.wait(waiting, min(deadline, now_ms() + ASK_AGAIN_MS))
+            await supervisor.waiting.wait(waiting, min(deadline, now_ms() + RETRY_MS))

@@ -49,14 +49,14 @@ class Commands:
         self._snapshots = Snapshots(supervisor)
         self._clock = ClockCommands(supervisor, self.events_after)
         self.ended = asyncio.Event()
-        supervisor.on_events = self._happened
+        supervisor.on_events = self._add_events
         supervisor.faults.on_over = lambda number: supervisor.spawn(self._fault_over(number))
 
     def events_after(self, seq: int) -> list[ClusterEvent]:
         """Events with a higher sequence number, as far as they are in memory."""
         return [event for event in self._events if event.seq > seq]
 
-    def _happened(self, events: Sequence[ClusterEvent]) -> None:
+    def _add_events(self, events: Sequence[ClusterEvent]) -> None:
         self._events.extend(events)
         self.on_events(events)
 
@@ -153,7 +153,7 @@ class Commands:
             supervisor.started_ms,
             process_table.cpu_ms(os.getpid()),
             process_table.rss_bytes(os.getpid()),
-            dict(supervisor.chronicle.counts),
+            dict(supervisor.recorder.counts),
             cluster.first_id,
             supervisor.faults.shown,
             cluster.security,
@@ -165,7 +165,7 @@ class Commands:
     async def _kill(self, command: c.Kill) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
-        self._living(command.ids)
+        self._require_running(command.ids)
         if command.loses_power:
             self._check_faulty_disks()
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
@@ -243,12 +243,12 @@ class Commands:
         return c.Done(command.ids, moments)
 
     async def _launch(self, processes: Sequence[ServerProcess]) -> None:
-        """Start those that neither run nor are being started."""
+        """Start the processes that neither run nor are being started."""
         idle = [each for each in processes if not each.is_active]
         await asyncio.gather(*map(self._supervisor.launch, idle))
 
     async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
-        """`fields` are those of the events that it records."""
+        """Stop processes. `fields` are added to the event about each of them."""
         supervisor = self._supervisor
         moments = []
         alive = [id for id in command.ids if supervisor.processes[id].has_process]
@@ -272,13 +272,13 @@ class Commands:
         return c.Done(command.ids, moments)
 
     def _pause(self, command: c.Pause) -> c.Done:
-        processes = self._living(command.ids)
+        processes = self._require_running(command.ids)
         for process in processes:
             self._supervisor.pause(process, command.for_ms)
         return c.Done(command.ids, [_moment("paused", process) for process in processes])
 
     def _resume(self, command: c.Resume) -> c.Done:
-        processes = self._living(command.ids)
+        processes = self._require_running(command.ids)
         for process in processes:
             self._resume_if_paused(process)
         return c.Done(command.ids, [_moment("resumed", process) for process in processes])
@@ -381,17 +381,17 @@ class Commands:
             what = f"no broker {unknown} in cluster {name}"
             raise NotFound(what, f"its brokers are {valid}", self._hint("status"))
 
-    def _living(self, ids: list[int]) -> list[ServerProcess]:
+    def _require_running(self, ids: list[int]) -> list[ServerProcess]:
         """The processes with these ids. Raises UsageError when one has ended."""
-        found = [self._supervisor.processes[id] for id in ids]
-        for process in found:
+        processes = [self._supervisor.processes[id] for id in ids]
+        for process in processes:
             if not process.has_process:
                 why = f"it is {process.state}"
                 if process.state == "failed" and process.last_end:
                     why = f"it has failed ({process.last_end})"
                 hint = self._hint(words_of(c.Start([process.id])))
                 raise UsageError(f"{process_names([process.id])} is not running", why, hint)
-        return found
+        return processes
 
     def _check_faulty_disks(self) -> None:
         """Raises UsageError when the disks of this cluster cannot have faults."""

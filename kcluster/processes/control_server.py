@@ -1,6 +1,6 @@
-"""Receives the commands of clients over ZeroMQ, and sends the answers.
+"""Receives the commands of clients over ZeroMQ, and sends the responses.
 
-    DEALER [number, command] --> ROUTER --> Commands.carry_out --> [number, answer]
+    DEALER [number, command] --> ROUTER --> Commands.carry_out --> [number, response]
 
 Clients can also follow the events of the cluster, or watch its processes, for as long as they renew
 their lease.
@@ -96,7 +96,7 @@ class ControlServer:
             elif isinstance(request.command, c.Watch):
                 self._watch(identity, request.number, request.command)
             else:
-                task = self._loop.create_task(self._answer(identity, request))
+                task = self._loop.create_task(self._respond(identity, request))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
 
@@ -117,15 +117,15 @@ class ControlServer:
             self._loop.call_soon(self._send_description)
 
     def _watch(self, identity: bytes, number: int, command: c.Watch) -> None:
-        """Add a watcher, which is answered at once, or extend its lease."""
-        known = self._watchers.get(identity)
-        if known is None and len(self._watchers) >= FOLLOWERS_MAX:
+        """Add a watcher, which gets a response at once, or extend its lease."""
+        watcher = self._watchers.get(identity)
+        if watcher is None and len(self._watchers) >= FOLLOWERS_MAX:
             self._send(identity, number, c.Refused("too many clients watch the processes"))
             return
         until_s = self._loop.time() + min(command.lease_ms, LEASE_MS_MAX) / 1000
         interval_s = max(command.interval_ms, WATCH_MS_MIN) / 1000
         self._watchers[identity] = _Follower(number, until_s, interval_s)
-        if known is None or known.number != number:
+        if watcher is None or watcher.number != number:
             self._send(identity, number, self._commands.describe())
         if self._watch_handle is None:
             self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
@@ -141,8 +141,8 @@ class ControlServer:
         if self._watchers:
             self._send_all(self._watchers, self._commands.describe())
 
-    def _send_all(self, followers: dict[bytes, _Follower], answer: c.Answer) -> None:
-        """Send `answer` to all whose leases have not ended, and remove the others."""
+    def _send_all(self, followers: dict[bytes, _Follower], response: c.Answer) -> None:
+        """Send `response` to all whose leases have not ended, and remove the others."""
         if not followers:
             return
         now_s = self._loop.time()
@@ -150,12 +150,12 @@ class ControlServer:
             if follower.until_s < now_s:
                 del followers[identity]
             else:
-                self._send(identity, follower.number, answer)
+                self._send(identity, follower.number, response)
         self._drain()
 
-    def _send(self, identity: bytes, number: int, answer: c.Answer) -> None:
-        """Send an answer. It is dropped when the client has ended or does not read."""
-        frames = [identity, self._encoder.encode(c.Answered(number, answer))]
+    def _send(self, identity: bytes, number: int, response: c.Answer) -> None:
+        """Send a response. It is dropped when the client has ended or does not read."""
+        frames = [identity, self._encoder.encode(c.Answered(number, response))]
         with contextlib.suppress(zmq.Again):
             self._socket.send_multipart(frames, zmq.NOBLOCK)
 
@@ -163,20 +163,20 @@ class ControlServer:
         """Send the progress of log recovery to a client that waits for a start, until cancelled."""
         while True:
             await asyncio.sleep(WORKING_S)
-            if found := self._commands.recoveries():
-                self._send(identity, number, c.Working(found))
+            if recoveries := self._commands.recoveries():
+                self._send(identity, number, c.Working(recoveries))
                 self._drain()
 
-    async def _answer(self, identity: bytes, request: c.Asked) -> None:
+    async def _respond(self, identity: bytes, request: c.Asked) -> None:
         reports = None
         if isinstance(request.command, STARTS):
             reports = self._loop.create_task(self._send_recoveries(identity, request.number))
         try:
-            answer = await self._commands.carry_out(request.command)
+            response = await self._commands.carry_out(request.command)
         except Exception as error:
-            # The client waits for an answer, and the cluster keeps running.
+            # The client waits for a response, and the cluster keeps running.
             traceback.print_exc()
-            answer = c.Refused(
+            response = c.Refused(
                 f"an error in the supervisor stopped the command {type(request.command).__name__}",
                 f"{type(error).__name__}: {error}",
                 "kcluster logs supervisor",
@@ -185,7 +185,7 @@ class ControlServer:
             if reports is not None:
                 reports.cancel()
         self._socket.send_multipart(
-            [identity, self._encoder.encode(c.Answered(request.number, answer))]
+            [identity, self._encoder.encode(c.Answered(request.number, response))]
         )
         # Sending resets the descriptor, so messages that arrived in the meantime are read here.
         self._drain()

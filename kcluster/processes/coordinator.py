@@ -26,7 +26,7 @@ def run(arguments: ServerArguments) -> int:
         ignores_case=platform.ignores_case(arguments.data_dir),
     )
     if arguments.security.mechanisms:
-        from kcluster.processes import first_user  # noqa: PLC0415 - most clusters have no sign-in
+        from kcluster.processes import first_user  # noqa: PLC0415 - rarely needed
 
         core.first_users = lambda image: first_user.missing(image, Path(arguments.security_dir))
     # The first turn loads the metadata log, so there is nothing to begin with.

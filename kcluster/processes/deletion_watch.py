@@ -36,13 +36,13 @@ class DeletionWatch:
         self._was_in_place = self._was_reachable = True
         self.problem: Refused | None = None
         """Why this class has stopped the cluster; None when it has not."""
-        self._handle = loop.call_later(LOOK_S, self._look)
+        self._handle = loop.call_later(LOOK_S, self._check)
 
     def close(self) -> None:
         self._handle.cancel()
 
-    def _look(self) -> None:
-        self._handle = self._loop.call_later(LOOK_S, self._look)
+    def _check(self) -> None:
+        self._handle = self._loop.call_later(LOOK_S, self._check)
         supervisor = self._supervisor
         is_in_place = supervisor.workdir.is_in_place()
         if not is_in_place and not self._was_in_place:  # for a second now

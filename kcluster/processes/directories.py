@@ -63,23 +63,23 @@ def find_place(
     return wanted or recorded
 
 
-def check_owner(name: str, directory: Path, known: ClusterFile) -> None:
+def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
     """Raises UsageError when a cluster with another name is recorded in this directory."""
-    if known.name != name and is_same_place(locate(known.name), directory):
+    if stored.name != name and is_same_place(locate(stored.name), directory):
         raise UsageError(
-            f"{directory} belongs to cluster {known.name}",
+            f"{directory} belongs to cluster {stored.name}",
             f"it cannot hold cluster {name} too",
-            command(name=known.name),
+            command(name=stored.name),
         )
 
 
-def adopt(name: str, directory: Path, known: ClusterFile) -> tuple[ClusterFile, Path | None]:
+def adopt(name: str, directory: Path, stored: ClusterFile) -> tuple[ClusterFile, Path | None]:
     """Returns (the content of cluster.json, adjusted to this name and directory; the directory that
     this one is a copy of, or None)."""
     # A cluster is deleted at its end only when this start creates it with --ephemeral.
-    cluster = copy.deepcopy(known)
+    cluster = copy.deepcopy(stored)
     cluster.name, cluster.is_ephemeral = name, False
-    original = Path(known.directory) if known.directory else locate(known.name)
+    original = Path(stored.directory) if stored.directory else locate(stored.name)
     if is_same_place(original, directory) or not (
         has_cluster(original) or any(is_same_place(original, other) for _, other in list_recorded())
     ):
@@ -99,11 +99,11 @@ def check_usable(name: str, directory: Path) -> None:
             "a file has that name",
             command(name=name, directory=directory.with_name(f"{directory.name}.d")),
         )
-    found = {entry.name for entry in directory.iterdir()}
+    names = {entry.name for entry in directory.iterdir()}
     ours = {"lock", "logs", "cluster.json.tmp"}
-    if "lock" in found:
+    if "lock" in names:
         ours.add("security")  # without the lock file, somebody else has created it
-    strangers = sorted(found - ours)
+    strangers = sorted(names - ours)
     if strangers:
         raise UsageError(
             f"{directory} is not empty and has no cluster",
@@ -116,16 +116,16 @@ def remove_left_over(name: str) -> bool:
     """Delete an ephemeral cluster whose supervisor was killed before it could do that. A copy of an
     ephemeral cluster is kept."""
     directory = locate(name)
-    known = read_cluster(directory)
-    if known is None and is_ephemeral_directory(directory):
+    stored = read_cluster(directory)
+    if stored is None and is_ephemeral_directory(directory):
         # The start of another cluster deletes it, or has done so: see `remove_left_over_data`.
         forget_link(name)
         return True
-    if known is None or not known.is_ephemeral or holder(directory) is not None:
+    if stored is None or not stored.is_ephemeral or holder(directory) is not None:
         return False
-    if known.directory and not is_same_place(Path(known.directory), directory):
+    if stored.directory and not is_same_place(Path(stored.directory), directory):
         return False
-    if not known.directory and not is_ephemeral_directory(directory):
+    if not stored.directory and not is_ephemeral_directory(directory):
         return False
     shutil.rmtree(directory, ignore_errors=True)
     forget_link(name)

@@ -53,7 +53,7 @@ class Faults:
         self.on_over: Callable[[int], None] = lambda number: None
         """Called when the time of a fault is over, to heal it."""
         self._active: dict[int, Active] = {}
-        """By number."""
+        """The active faults, by their numbers."""
         self._struck: dict[int, int] = {}
         """How many requests have met each of the faults that end after some requests."""
         self._revision = 0

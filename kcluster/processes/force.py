@@ -1,4 +1,4 @@
-"""Kills a cluster whose supervisor does not answer, or whose servers run without a supervisor."""
+"""Kills a cluster whose supervisor does not respond, or whose servers run without a supervisor."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ class _FilePair:
 
     def append(self, data: bytes) -> None:
         if self._size and self._size + len(data) > self._file_bytes:
-            self._turn_over()
+            self._rotate()
         try:
             self._size += os.write(self._fd, data)
         except OSError:
@@ -85,7 +85,7 @@ class _FilePair:
         self._fd = os.open(self._path, flags, 0o644)
         self._size = os.fstat(self._fd).st_size
 
-    def _turn_over(self) -> None:
+    def _rotate(self) -> None:
         try:
             self._path.replace(self._older)
             os.close(self._fd)
@@ -97,7 +97,7 @@ class _FilePair:
 def last_events(directory: Path, count: int) -> list[ClusterEvent]:
     """At most `count` events from the end of the journal, oldest first. Reads only the ends of the
     files, so that a start is fast."""
-    found: deque[ClusterEvent] = deque()
+    events: deque[ClusterEvent] = deque()
     for name in reversed(FILES):
         try:
             with (directory / name).open("rb") as file:
@@ -107,13 +107,13 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
         except FileNotFoundError:
             continue
         for line in reversed(lines):
-            if len(found) == count:
+            if len(events) == count:
                 break
             with contextlib.suppress(msgspec.DecodeError):
-                found.appendleft(from_line(line))
-        if found and (start or len(found) == count):
+                events.appendleft(from_line(line))
+        if events and (start or len(events) == count):
             break  # events of the older file would leave a gap
-    return list(found)
+    return list(events)
 
 
 def read_events(directory: Path) -> Iterator[ClusterEvent]:
@@ -130,8 +130,8 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
 
 def stored_groups(directory: Path) -> set[str]:
     """The names of the groups that events are about. Other events are not decoded."""
-    found = (event.fields.get("group") for event in _read(directory, FILES, b'"type":"group"'))
-    return {name for name in found if isinstance(name, str)}
+    groups = (event.fields.get("group") for event in _read(directory, FILES, b'"type":"group"'))
+    return {name for name in groups if isinstance(name, str)}
 
 
 def _read(directory: Path, names: Sequence[str], containing: bytes = b"") -> Iterator[ClusterEvent]:

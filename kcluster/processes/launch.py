@@ -2,7 +2,7 @@
 
     Launch()              starts the process, which begins to import the servers' code
     .write(Up as JSON)    sends the request as one line
-    .lines()              yields the answers: Progress ... | Refused | Running
+    .lines()              yields the responses: Progress ... | Refused | Running
 
 The request may be written later than the process is started, so that both processes import their
 code at the same time. For the same reason this module imports almost nothing: `subprocess` alone

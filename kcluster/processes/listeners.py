@@ -38,12 +38,12 @@ Bridges of other programs are not used, because they may lead to other machines.
 
 def binds(cluster: ClusterFile, port: int) -> list[Bind]:
     """All sockets of the broker whose first listener has this port."""
-    found = _binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
+    sockets = _binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
     for other in _placed(cluster):
         distance = other.port - other.first_port
         advertised_distance = (other.advertised_port or other.port) - other.first_port
-        found += _binds([other.host], port + distance, other.advertise, advertised_distance)
-    return found
+        sockets += _binds([other.host], port + distance, other.advertise, advertised_distance)
+    return sockets
 
 
 def all_hosts(cluster: ClusterFile) -> list[str]:
@@ -63,18 +63,18 @@ def _expanded(hosts: Sequence[str]) -> list[str]:
     """The addresses to bind: each once, and none that a wildcard address includes. `::1` is added
     to 127.0.0.1, because many programs resolve `localhost` to `::1` first, and some (Node.js 17 to
     19) do not try another address."""
-    found = dict.fromkeys(hosts)
-    if "localhost" in found:
-        found = dict.fromkeys("127.0.0.1" if host == "localhost" else host for host in found)
-    if "::" in found:
-        found["0.0.0.0"] = None
-    if "0.0.0.0" in found:
-        found = {host: None for host in found if ":" in host or host == "0.0.0.0"}
-    if "::" in found:
-        return [host for host in found if host in WILDCARDS]
-    if "127.0.0.1" in found or "0.0.0.0" in found:
-        found["::1"] = None
-    return list(found)
+    bound = dict.fromkeys(hosts)
+    if "localhost" in bound:
+        bound = dict.fromkeys("127.0.0.1" if host == "localhost" else host for host in bound)
+    if "::" in bound:
+        bound["0.0.0.0"] = None
+    if "0.0.0.0" in bound:
+        bound = {host: None for host in bound if ":" in host or host == "0.0.0.0"}
+    if "::" in bound:
+        return [host for host in bound if host in WILDCARDS]
+    if "127.0.0.1" in bound or "0.0.0.0" in bound:
+        bound["::1"] = None
+    return list(bound)
 
 
 # --- ports ----------------------------------------------------------------------------------
@@ -148,7 +148,7 @@ def checked_listeners(up: Up) -> Up:
     )
 
 
-def listen_as_asked(cluster: ClusterFile, up: Up) -> None:
+def apply_listener_options(cluster: ClusterFile, up: Up) -> None:
     """Replace the stored options with those of `up`, which `checked_listeners` has returned. Raises
     UsageError for addresses that this machine does not have."""
     if up.host is not None:
@@ -197,9 +197,9 @@ def own_addresses() -> list[str]:
 def bridges() -> list[str]:
     """Addresses of this machine on the networks of its containers. Raises UsageError when there are
     none."""
-    found = [address for name, address in _interfaces() if BRIDGES.fullmatch(name)]
-    found.sort(key=lambda address: ":" in address)  # IPv4 first
-    if not found:
+    addresses = [address for name, address in _interfaces() if BRIDGES.fullmatch(name)]
+    addresses.sort(key=lambda address: ":" in address)  # IPv4 first
+    if not addresses:
         # The virtual machines of a Mac forward to its loopback address.
         host = "0.0.0.0" if platform.IS_LINUX else "127.0.0.1"
         raise UsageError(
@@ -208,7 +208,7 @@ def bridges() -> list[str]:
             "or in a network of the user's own (rootless)",
             f"kcluster up --no-containers --listen {host}:29092=host.docker.internal",
         )
-    return found
+    return addresses
 
 
 def _interfaces() -> Iterator[tuple[str, str]]:
@@ -216,9 +216,9 @@ def _interfaces() -> Iterator[tuple[str, str]]:
     because they may be removed. Link-local addresses are left out: they need an interface."""
     import psutil  # noqa: PLC0415 - 36 ms that only few starts need
 
-    found = psutil.net_if_addrs()
-    for name, addresses in sorted(found.items(), key=lambda item: (item[0][:3] == "br-", item[0])):
-        for address in addresses:
+    interfaces = psutil.net_if_addrs()
+    for name in sorted(interfaces, key=lambda name: (name.startswith("br-"), name)):
+        for address in interfaces[name]:
             if address.family == socket.AF_INET or (
                 address.family == socket.AF_INET6 and "%" not in address.address
             ):
@@ -244,12 +244,12 @@ def notes(cluster: ClusterFile) -> list[str]:
     else:
         outer = [host for host in opened if host != cluster.local_host]
     # Each container reaches every address of its host, so one is enough for them.
-    found = [("containers", address) for address in inner[:1]]
-    found += [("other machines", address) for address in outer]
+    routes = [("containers", address) for address in inner[:1]]
+    routes += [("other machines", address) for address in outer]
     if cluster.advertise:
-        found = []
+        routes = []
     ports = [broker.port for broker in cluster.brokers]
-    lines = [f"from {who}: {_bootstrap(address, ports)}" for who, address in found]
+    lines = [f"from {who}: {_bootstrap(address, ports)}" for who, address in routes]
     for other in cluster.listeners:
         if other.advertise:
             distance = (other.advertised_port or other.port) - other.first_port
@@ -271,25 +271,25 @@ def _warnings(cluster: ClusterFile, who: str) -> list[str]:
     """What `who` can do, which is everyone that can connect from other machines or containers."""
     security = cluster.security
     if not security.mechanisms:
-        # Brokers ask for certificates only where there is no other sign-in.
+        # Brokers ask for certificates only where there is no other authentication.
         if security.has_tls and cluster.options.get("ssl.client.auth") == "required":
             return []
         may = "connect to" if security.has_acls else "read and write"
         return [f"{who} can {may} this cluster: there is no authentication"]
-    found = []
+    warnings = []
     unsigned = "sasl.oauthbearer.unsigned.tokens.enable"
     if "OAUTHBEARER" in security.mechanisms and cluster.options.get(unsigned) == "true":
-        found.append(f"{who} can sign in as any user, also as admin: {unsigned} is true")
+        warnings.append(f"{who} can sign in as any user, also as admin: {unsigned} is true")
     readable = [name for name in ("PLAIN", "OAUTHBEARER") if name in security.mechanisms]
     if readable and not security.has_tls:
-        found.append(
+        warnings.append(
             f"without --tls, the network can read what clients sign in with by {readable[0]}"
         )
     if cluster.registry_port and not security.has_tls:
-        found.append(
+        warnings.append(
             "without --tls, the network can read what clients of the registry sign in with"
         )
-    return found
+    return warnings
 
 
 def _is_loopback(host: str) -> bool:

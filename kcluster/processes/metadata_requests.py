@@ -16,7 +16,7 @@ from kcluster.processes.waiting import now_ms
 from kcluster.wire.monitoring import DescribeImage
 
 ASK_AGAIN_MS = 1_000
-"""After this time without an answer, the coordinator is asked again. It may have restarted."""
+"""After this time without a response, the coordinator is asked again. It may have restarted."""
 
 LED_POLL_MS = 5
 
@@ -30,12 +30,12 @@ class MetadataRequests:
         self._loop = loop
         self._requests = 0
         self._images: dict[int, asyncio.Future[list[records.Record]]] = {}
-        """By number of the request."""
+        """The images that are awaited, by the number of their request."""
 
-    def answered(self, request: int, payload: Sequence[Buffer]) -> None:
-        answer = self._images.pop(request, None)
-        if answer is not None and not answer.done():
-            answer.set_result(records.decode_all(bytes(payload[0])))
+    def receive_image(self, request: int, payload: Sequence[Buffer]) -> None:
+        response = self._images.pop(request, None)
+        if response is not None and not response.done():
+            response.set_result(records.decode_all(bytes(payload[0])))
 
     async def until_all_led(self, deadline: int) -> None:
         """Wait until each partition has a leader, or until the deadline."""
@@ -51,7 +51,7 @@ class MetadataRequests:
 
     async def replicas_of(self, ids: Sequence[int], deadline: int) -> list[str] | None:
         """The partitions with a replica on one of these brokers. None when the coordinator does not
-        answer."""
+        respond."""
         while (image := await self._image(min(deadline, now_ms() + ASK_AGAIN_MS))) is None:
             if now_ms() >= deadline:
                 return None
@@ -64,17 +64,17 @@ class MetadataRequests:
 
     async def _image(self, deadline: int) -> ClusterImage | None:
         self._requests += 1
-        answer = self._loop.create_future()
-        self._images[self._requests] = answer
+        response = self._loop.create_future()
+        self._images[self._requests] = response
         self._send(DescribeImage(self._requests))
         try:
             async with asyncio.timeout(max(0, deadline - now_ms()) / 1000):
-                found = await answer
+                image_records = await response
         except TimeoutError:
             return None
         finally:
             self._images.pop(self._requests, None)
         image = ClusterImage()
-        for record in found:
+        for record in image_records:
             image.replay(record)
         return image

@@ -43,14 +43,14 @@ def disk_of(directory: Path) -> Disk:
         lines = MOUNTS.read_text("utf-8", "surrogateescape").splitlines()
     except OSError:  # not on Linux
         return Disk(str(next(each for each in (place, *place.parents) if os.path.ismount(each))))
-    found, device = "/", ""
+    mount_point, device = "/", ""
     for line in lines:
         mount, _, file_system = line.partition(" - ")
         point = _unescaped(mount.split(" ")[4])
         # Of several mounts at the same point, the last one is visible.
-        if len(point) >= len(found) and place.is_relative_to(point):
-            found, device = point, _unescaped(file_system.split(" ")[1])
-    return Disk(found, _id_of(device))
+        if len(point) >= len(mount_point) and place.is_relative_to(point):
+            mount_point, device = point, _unescaped(file_system.split(" ")[1])
+    return Disk(mount_point, _id_of(device))
 
 
 def _unescaped(field: str) -> str:

@@ -1,6 +1,6 @@
 """Reports the progress of a broker that recovers its logs while it starts.
 
-A broker recovers all its logs in its first turn, and answers no requests before that is done. It
+A broker recovers all its logs in its first turn, and handles no requests before that is done. It
 reads logs and segments in the order of their names, so the progress follows from the position of
 each read. The supervisor receives it a few times a second.
 """

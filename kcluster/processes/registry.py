@@ -55,7 +55,7 @@ def run(arguments: ServerArguments) -> int:
 
     serve(
         [socket.socket(fileno=each) for each in descriptors],
-        # As the cluster's owner, over ZeroMQ, to which no sign-in, ACL or quota applies.
+        # As the cluster's owner, over ZeroMQ, to which no authentication, ACL or quota applies.
         lambda: Target(cluster=cluster.name),
         tls=gate.tls if gate is not None else None,
         check=gate.check if gate is not None else None,

@@ -129,7 +129,7 @@ class RegistryProcess:
         elif delay_ms is not None:
             self._restart = self._loop.call_later(delay_ms / 1000, self.start)
         elif not process.commanded_end:
-            self._workdir.registry_port.stop_listening()  # nobody would answer waiting requests
+            self._workdir.registry_port.stop_listening()  # nobody would handle waiting requests
 
     def _record(self, event: str, text: str, **fields: str) -> None:
         self._supervisor.record_event("process", event, text, fields={**fields})

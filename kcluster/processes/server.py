@@ -68,9 +68,9 @@ class ServerArguments(msgspec.Struct, frozen=True):
     port: int = 0
     """The port of its first listener."""
     advertise: str = ""
-    """The host name with which it registers, for clients on this machine."""
+    """The host name with which a broker registers, for clients on this machine."""
     rack: str = ""
-    """Empty when it has none."""
+    """The rack of a broker; empty when it has none."""
     options: dict[str, str] = {}
     expected_brokers: list[int] = []
     cluster_id: str = ""
@@ -175,11 +175,11 @@ class ServerRuntime:
             after_turn=after_turn,
         )
         self._driver = driver
-        self.loop.add_signal_handler(signal.SIGTERM, self._stop_asked)
-        self.loop.add_signal_handler(signal.SIGINT, self._stop_asked)
+        self.loop.add_signal_handler(signal.SIGTERM, self._request_stop)
+        self.loop.add_signal_handler(signal.SIGINT, self._request_stop)
         driver.start(begin)
         if arguments.is_portable:
-            self.loop.call_later(PARENT_POLL_S, self._look_for_parent)
+            self.loop.call_later(PARENT_POLL_S, self._check_parent)
         TurnDriver.freeze()
         if not core.has_stopped:
             self.loop.run_forever()
@@ -202,7 +202,7 @@ class ServerRuntime:
         message = Traced(wall_ms, time.monotonic_ns())
         self.bus.send([Send(SUPERVISOR, message, [traces.encode(found)])])
 
-    def _stop_asked(self) -> None:
+    def _request_stop(self) -> None:
         """SIGTERM causes a controlled shutdown, as the message `Stop` of the supervisor does."""
         self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
 
@@ -219,10 +219,10 @@ class ServerRuntime:
         self.bus.close(LAST_MESSAGES_MS)
         os._exit(EXIT_REFUSED if is_refused else EXIT_BUG)
 
-    def _look_for_parent(self) -> None:
+    def _check_parent(self) -> None:
         if os.getppid() != self.arguments.parent:
             os._exit(EXIT_BUG)
-        self.loop.call_later(PARENT_POLL_S, self._look_for_parent)
+        self.loop.call_later(PARENT_POLL_S, self._check_parent)
 
 
 def leave(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> int:

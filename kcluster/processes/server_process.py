@@ -57,23 +57,23 @@ class ServerProcess(msgspec.Struct):
     """The state after the process has ended, when a command causes that: "killed" or "stopped".
     Empty when no command does."""
     recovered: tuple[int, int] | None = None
-    """While it recovers its logs: (bytes recovered, total bytes)."""
+    """(bytes recovered, total bytes) while the broker recovers its logs."""
     moved_ms: int = 0
-    """Monotonic time at which it last reported the progress of its recovery."""
+    """Monotonic time at which the broker last reported the progress of its recovery."""
     sealed: int = 0
-    """The number of the last `Seal` that it has answered."""
+    """The number of the last `Seal` to which the process has responded."""
     faults: SetFaults | None = None
     """The faults that this incarnation was last told to carry out."""
     faults_set: int = 0
-    """The revision of those that it has confirmed."""
+    """The revision of the faults that the process has confirmed."""
     has_stopped_logs: bool = False
     """Whether a log of this incarnation has failed, so that only a restart helps (INV-15)."""
     clock_moved: int = 0
-    """The number of the last `MoveClock` that it has answered."""
+    """The number of the last `MoveClock` to which the process has responded."""
     ahead_ms: int = 0
     """How far the cluster's clock was ahead of the real time then."""
     failure: str = ""
-    """Why it cannot go on, as the process itself has reported it."""
+    """Why the process cannot continue, as it has reported itself."""
     last_end: str = ""
     """How the process last ended, for users."""
     ended_ns: int = 0

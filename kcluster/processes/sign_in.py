@@ -1,4 +1,4 @@
-"""Gives the state machine of a broker what it needs to let clients sign in."""
+"""Gives the state machine of a broker what it needs to let clients authenticate."""
 
 from __future__ import annotations
 

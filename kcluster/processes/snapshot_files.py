@@ -69,7 +69,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     ended: list[int] = []
     """The processes that did not run. They do not run after a restore either."""
     boot_id: str = ""
-    """The id of the boot under which it was saved."""
+    """The id of the boot under which the snapshot was saved."""
 
 
 # --- names and lists ----------------------------------------------------------------------
@@ -88,22 +88,22 @@ def check_snapshot_name(name: str) -> None:
 
 def list_snapshots(cluster: Path) -> list[Snapshot]:
     """The snapshots of the cluster in this directory, the oldest first."""
-    found = []
+    snapshots = []
     for path in (cluster / SNAPSHOTS).glob("*/snapshot.json"):
         # A snapshot may be deleted at any time.
         with contextlib.suppress(OSError, msgspec.DecodeError):
             if _NAME.fullmatch(path.parent.name):
-                found.append(msgspec.json.decode(path.read_bytes(), type=Snapshot))
-    return sorted(found, key=lambda snapshot: (snapshot.saved_ms, snapshot.name))
+                snapshots.append(msgspec.json.decode(path.read_bytes(), type=Snapshot))
+    return sorted(snapshots, key=lambda snapshot: (snapshot.saved_ms, snapshot.name))
 
 
 def find_snapshot(cluster: Path, name: str) -> Snapshot:
     """Raises UsageError when there is no such snapshot."""
-    found = list_snapshots(cluster)
-    for snapshot in found:
+    snapshots = list_snapshots(cluster)
+    for snapshot in snapshots:
         if snapshot.name == name:
             return snapshot
-    names = ", ".join(snapshot.name for snapshot in found)
+    names = ", ".join(snapshot.name for snapshot in snapshots)
     raise NotFound(
         f"there is no snapshot {name}",
         f"snapshots: {names}" if names else "the cluster has none",

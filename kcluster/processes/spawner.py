@@ -45,7 +45,7 @@ class Spawner:
         self._is_portable = is_portable
         self._requests: asyncio.StreamWriter | None = None
         self._listener: asyncio.Task[None] | None = None
-        self._answers: deque[asyncio.Future[int]] = deque()
+        self._responses: deque[asyncio.Future[int]] = deque()
         self._guarded: dict[int, asyncio.Future[int]] = {}
         """By pid: the status with which the guard's child has ended."""
         self._watches: dict[int, PidWatch] = {}
@@ -86,11 +86,11 @@ class Spawner:
             arguments, parent=self._guard or os.getpid(), is_portable=self._is_portable
         )
         if self._requests is not None:
-            answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-            self._answers.append(answer)
+            response: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+            self._responses.append(response)
             self._request(zygote.Start(entry, arguments, self.may_fork))
             with contextlib.suppress(ConnectionError):
-                pid = await answer
+                pid = await response
                 if not pid:
                     raise OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
                 if ended := self._guarded.get(pid):
@@ -127,7 +127,7 @@ class Spawner:
                     case Started(pid):
                         if self._guard and pid:
                             self._guarded[pid] = asyncio.get_running_loop().create_future()
-                        self._answers.popleft().set_result(pid)
+                        self._responses.popleft().set_result(pid)
                     case Ended(pid, status):
                         self._guarded[pid].set_result(status)
         self._zygote_ended()
@@ -144,8 +144,8 @@ class Spawner:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
                 self._watch(pid, partial(_killed, ended))
-        while self._answers:
-            self._answers.popleft().set_exception(ConnectionError("the zygote has ended"))
+        while self._responses:
+            self._responses.popleft().set_exception(ConnectionError("the zygote has ended"))
 
     def _watch(self, pid: int, on_exit: OnExit) -> None:
         """For processes that the guard does not watch."""

@@ -29,7 +29,7 @@ from kcluster.processes.control_server import ControlServer
 from kcluster.processes.deletion_watch import DeletionWatch
 from kcluster.processes.inherited import close_input_and_output
 from kcluster.processes.links import InUse
-from kcluster.processes.listeners import checked_listeners, listen_as_asked, notes
+from kcluster.processes.listeners import apply_listener_options, checked_listeners, notes
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.small_files import open_log
 from kcluster.processes.spawner import Spawner
@@ -141,8 +141,8 @@ def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
 
 
 def _disk_refusal(up: c.Up, error: OSError) -> c.Refused:
-    """The answer when the operating system refuses something, for example because the disk is full
-    or the directory belongs to another user."""
+    """The response when the operating system refuses something, for example because the disk is
+    full or the directory belongs to another user."""
     where = f" at {error.filename}" if error.filename else ""
     return c.Refused(
         f"cluster {up.name} cannot start",
@@ -166,10 +166,11 @@ def _claim_or_join(up: c.Up, starter: Starter) -> Workdir | c.Running | None:
         except UsageError as error:
             place = directory or locate(up.name)
             pid = holder(place)
-            known = read_cluster(place)
-            if (pid is None and not isinstance(error, InUse)) or (known and known.name != up.name):
+            stored = read_cluster(place)
+            is_in_use = pid is not None or isinstance(error, InUse)
+            if not is_in_use or (stored and stored.name != up.name):
                 raise
-            running = _running(up, place, pid, known)
+            running = _running(up, place, pid, stored)
             waited_s = time.monotonic() - begin_s
             if running is not None:
                 return running
@@ -187,7 +188,7 @@ def _running(
     up: c.Up, directory: Path, pid: int | None, cluster: ClusterFile | None
 ) -> c.Running | None:
     """The cluster that runs in the directory under the supervisor `pid`. None while it starts or
-    stops. Raises UsageError when the supervisor does not answer."""
+    stops. Raises UsageError when the supervisor does not respond."""
     if cluster is None or cluster.supervisor_pid != pid or not cluster.control_endpoint:
         return None
     with ControlClient(cluster.control_endpoint, up.name, pid) as control:
@@ -210,7 +211,7 @@ def _claim(up: c.Up) -> Workdir:
     try:
         cluster = workdir.cluster
         _set_first_id(up, cluster)
-        listen_as_asked(cluster, up)
+        apply_listener_options(cluster, up)
         cluster.restart = up.restart if up.restart is not None else cluster.restart
         cluster.options = up.options if up.options is not None else cluster.options
         cluster.transport = up.transport if up.transport is not None else cluster.transport
@@ -242,7 +243,7 @@ def _claim(up: c.Up) -> Workdir:
 
 
 def _security(up: c.Up, cluster: ClusterFile) -> Security:
-    """Raises UsageError when clients could get around the sign-in."""
+    """Raises UsageError when clients could avoid authentication."""
     now = cluster.security
     wanted = Security(
         now.has_tls if up.has_tls is None else up.has_tls,
@@ -386,7 +387,7 @@ async def _supervise(
     else:
         workdir.withdraw()
         if not workdir.log_path(SUPERVISOR).exists():
-            # The files of the cluster are deleted. What is left to look at is the machine.
+            # The files of the cluster are deleted. What is left to examine is the machine.
             longer = command(timeout=max(1, up.timeout_ms // 500))
             refused = msgspec.structs.replace(
                 refused, hint=longer if was_too_slow else "kcluster doctor"

@@ -113,7 +113,7 @@ class Supervisor:
         self.metadata = MetadataRequests(lambda asked: self.send([COORDINATOR], asked), loop)
         self.journal = Journal(workdir.directory / "logs", workdir.cluster.first_id)
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
-        self.chronicle = Chronicle(self.journal.next_seq, self._keep)
+        self.recorder = Chronicle(self.journal.next_seq, self._keep)
         self.faults = Faults(
             self.processes,
             self.waiting,
@@ -218,9 +218,9 @@ class Supervisor:
             # The process has already sent `Bound`, before the zygote reported its pid.
             self.announce()
             if process.was_ready:
-                self._serves(process)
+                self._record_ready(process)
 
-    def _serves(self, process: ServerProcess) -> None:
+    def _record_ready(self, process: ServerProcess) -> None:
         """The process has reported that it is ready, and its pid is known."""
         self.record_event("process", "Ready", "ready", process)
         self.on_ready(process)
@@ -411,7 +411,7 @@ class Supervisor:
         process = self.processes.get(event.source)
         match event.message:
             case Image(request):
-                self.metadata.answered(request, event.payload)
+                self.metadata.receive_image(request, event.payload)
             case Bound(_, incarnation, endpoint) if process and process.incarnation == incarnation:
                 if process.state == "starting":
                     process.endpoint = endpoint
@@ -422,7 +422,7 @@ class Supervisor:
                     process.enter("running", wall_ms())
                     self.announce()
                 if process.has_process:
-                    self._serves(process)
+                    self._record_ready(process)
             case StartCompaction(id, incarnation, number) if (
                 process and process.has_process and process.incarnation == incarnation
             ):
@@ -431,7 +431,7 @@ class Supervisor:
             case Traced(at_ms, at_ns) if process:
                 with contextlib.suppress(msgspec.DecodeError):
                     found = traces.decode(event.payload[0])
-                    self.chronicle.add_traces(process.id, event.source_epoch, at_ms, at_ns, found)
+                    self.recorder.add_traces(process.id, event.source_epoch, at_ms, at_ns, found)
             case Recovering(_, incarnation, done, total) if (
                 process and process.incarnation == incarnation
             ):
@@ -476,7 +476,7 @@ class Supervisor:
         now."""
         now_ns = time.monotonic_ns()
         at_ns = at_ns or now_ns
-        self.chronicle.add_action(
+        self.recorder.add_action(
             type,
             event,
             text,

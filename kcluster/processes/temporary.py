@@ -60,8 +60,8 @@ def _is_cleared_at_logout() -> bool:
 
 def _has_room() -> bool:
     with contextlib.suppress(OSError):
-        found = os.statvfs(MEMORY)
-        return found.f_bavail * found.f_frsize >= MEMORY_FREE_BYTES and os.access(MEMORY, os.W_OK)
+        usage = os.statvfs(MEMORY)
+        return usage.f_bavail * usage.f_frsize >= MEMORY_FREE_BYTES and os.access(MEMORY, os.W_OK)
     return False
 
 
@@ -76,9 +76,10 @@ def remove_left_over_data() -> None:
 
 
 def _remove(directory: Path) -> None:
-    """Remove it with all files. An attempt can fail, because a server that is just being killed may
-    still create files. The lock file goes last: without it, another start would take the directory
-    for one that is still in use, and return while this removal goes on, or after it was killed."""
+    """Remove the directory with all files. An attempt can fail, because a server that is just being
+    killed may still create files. The lock file goes last: without it, another start would take the
+    directory for one that is still in use, and return while this removal goes on, or after it was
+    killed."""
     for pause_s in PAUSES_S:
         with contextlib.suppress(OSError):
             for path in directory.iterdir():
@@ -92,18 +93,18 @@ def _remove(directory: Path) -> None:
 
 def _is_left_over(directory: Path) -> bool:
     with contextlib.suppress(OSError, UsageError):
-        found = directory.lstat()
-        if not directory.is_dir() or directory.is_symlink() or found.st_uid != os.getuid():
+        status = directory.lstat()
+        if not directory.is_dir() or directory.is_symlink() or status.st_uid != os.getuid():
             return False
         lock = directory / "lock"
         if not lock.exists() or not lock.stat().st_size:
             is_empty = all(path == lock for path in directory.iterdir())
-            return is_empty and time.time() - found.st_mtime > UNLOCKED_S
+            return is_empty and time.time() - status.st_mtime > UNLOCKED_S
         if holder(directory) is not None:
             return False
-        known = read_cluster(directory)
+        stored = read_cluster(directory)
         # A copy of an ephemeral cluster, which a user has made, is kept.
-        return known is None or (
-            known.is_ephemeral and is_same_place(Path(known.directory), directory)
+        return stored is None or (
+            stored.is_ephemeral and is_same_place(Path(stored.directory), directory)
         )
     return False

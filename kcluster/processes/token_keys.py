@@ -27,14 +27,14 @@ class TokenKeys:
         """The last warning, which is not repeated."""
         if self._path is not None:
             try:
-                self._look(self._path)
+                self._read_if_changed(self._path)
             except (OSError, ValueError) as error:
                 raise UsageError(f"{SETTING}: {self._path} cannot be used: {error}") from None
 
     def read(self) -> Sequence[Key]:
         if self._path is not None:
             try:
-                self._look(self._path)
+                self._read_if_changed(self._path)
                 self._problem = ""
             except (OSError, ValueError) as error:
                 if str(error) != self._problem:
@@ -42,7 +42,7 @@ class TokenKeys:
                     self._warn(f"{self._path} cannot be used, the earlier keys stay: {error}")
         return self._keys
 
-    def _look(self, path: Path) -> None:
+    def _read_if_changed(self, path: Path) -> None:
         changed_ns = path.stat().st_mtime_ns
         if changed_ns != self._changed_ns:
             self._changed_ns = changed_ns

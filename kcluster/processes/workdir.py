@@ -135,10 +135,10 @@ class Workdir:
         or is missing although it is recorded."""
         refuse_saved(check_name(name))
         directory = find_place(name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory)
-        if (known := read_cluster(directory)) is None:
+        if (stored := read_cluster(directory)) is None:
             check_usable(name, directory)
         else:
-            check_owner(name, directory, known)
+            check_owner(name, directory, stored)
         begins_anew = is_data_missing(name)
         made = [place for place in (directory, *directory.parents) if not place.exists()]
         self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), _lock(name, directory))
@@ -153,28 +153,28 @@ class Workdir:
         return self
 
     def _read(self, *, is_fresh: bool) -> None:
-        known = read_cluster(self.directory)
-        if known is None:
+        stored = read_cluster(self.directory)
+        if stored is None:
             self._is_new = True
             return
-        self._cluster_before = known
-        cluster, self.original = adopt(self.cluster.name, self.directory, known)
+        self._cluster_before = stored
+        cluster, self.original = adopt(self.cluster.name, self.directory, stored)
         if self.original is not None:
             self.notes.append(f"a copy of {self.original}, with ports and a cluster id of its own")
-        if known.sockets and self.original is None:  # the last supervisor was killed
-            remove_old_sockets(known.sockets, known.supervisor_pid)
+        if stored.sockets and self.original is None:  # the last supervisor was killed
+            remove_old_sockets(stored.sockets, stored.supervisor_pid)
             remove_abandoned()
-            self._await_servers(known)
+            self._await_servers(stored)
         self._is_fresh = is_fresh
         if not is_fresh:
             self.cluster = cluster
             self._next_incarnation = cluster.incarnations_reserved
 
-    def _await_servers(self, known: ClusterFile) -> None:
+    def _await_servers(self, stored: ClusterFile) -> None:
         """Wait until the servers of a killed supervisor have ended. The kernel kills them, but that
         takes a moment, in which they still use their data and their ports."""
         deadline = time.monotonic() + SERVERS_END_S
-        for id in (COORDINATOR, *(broker.id for broker in known.brokers)):
+        for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
             data_dir = self.data_dir(id)
             while is_locked(data_dir):
                 if time.monotonic() > deadline:
@@ -185,7 +185,7 @@ class Workdir:
                     )
                 time.sleep(0.005)
         deadline = time.monotonic() + REGISTRY_END_S
-        while known.registry_port and not is_free(known, known.registry_port):
+        while stored.registry_port and not is_free(stored, stored.registry_port):
             if time.monotonic() > deadline:
                 return  # another program has the port
             time.sleep(0.005)
@@ -226,12 +226,12 @@ class Workdir:
             if os.path.samestat(os.fstat(self._directory_fd), self.directory.stat()):
                 return True
             # Some file systems (9p, FUSE) may change the inode number of a directory at any time.
-            found = read_cluster(self.directory)
+            stored = read_cluster(self.directory)
         except (FileNotFoundError, NotADirectoryError):
             return False
         except (OSError, UsageError):  # a read error does not mean that it was moved
             return True
-        return found is not None and found.sockets == self.cluster.sockets
+        return stored is not None and stored.sockets == self.cluster.sockets
 
     def release(self) -> None:
         """Call this when all processes have ended. Removes the addresses from cluster.json and
@@ -244,12 +244,12 @@ class Workdir:
         if self._is_new and not self._has_topics():
             self.abandon()
             return
-        known = self._cluster_before
-        if len(known.brokers) < len(self.cluster.brokers):
-            known = self.cluster  # the new brokers may hold replicas already
+        stored = self._cluster_before
+        if len(stored.brokers) < len(self.cluster.brokers):
+            stored = self.cluster  # the new brokers may hold replicas already
         self._end(
             msgspec.structs.replace(
-                known,
+                stored,
                 is_ephemeral=self.cluster.is_ephemeral,
                 incarnations_reserved=self.cluster.incarnations_reserved,
             )
@@ -265,7 +265,7 @@ class Workdir:
             self._delete([self.directory])
         elif is_in_place:
             self.save()
-        self._let_go()
+        self._unlock()
 
     def abandon(self) -> None:
         """Call this when no process was started. Unlocks the directory and leaves its data
@@ -274,13 +274,13 @@ class Workdir:
         # Another directory may have this path by now, for example because a disk was mounted there.
         if self._is_new and self.is_in_place():
             self._delete(self._made)
-        self._let_go()
+        self._unlock()
 
     def purge(self) -> None:
         """Delete the cluster with all its data."""
         self._close_sockets()
         self._delete([self.directory])
-        self._let_go()
+        self._unlock()
 
     def _delete(self, directories: Sequence[Path]) -> None:
         """Delete the files of the cluster, and then these directories if they are empty."""
@@ -300,7 +300,7 @@ class Workdir:
             self._sockets.remove()
             self._sockets = None
 
-    def _let_go(self) -> None:
+    def _unlock(self) -> None:
         self._broker_ports.close()
         self.registry_port.close()
         os.close(self._directory_fd)
@@ -426,7 +426,7 @@ def _lock(name: str, directory: Path) -> int:
         except BlockingIOError:
             os.close(fd)
             if (pid := holder(directory)) is None:
-                continue  # another process has only looked whether it is locked, as `holder` does
+                continue  # another process has only checked whether it is locked, as `holder` does
             raise InUse(
                 f"{directory} is in use (pid {pid})",
                 f"a supervisor of cluster {name} uses it",

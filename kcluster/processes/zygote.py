@@ -18,7 +18,7 @@ When the supervisor has ended, the guard kills all servers, also those that are 
 
 The supervisor forks the zygote before it creates a ZeroMQ context or a thread, because neither
 works after a fork. The zygote then imports the code of the servers, while the supervisor imports
-its own. It receives requests over a socketpair, each as one line of JSON, and answers in the same
+its own. It receives requests over a socketpair, each as one line of JSON, and responds in the same
 way. `spawner.py` has the supervisor's side.
 """
 
@@ -75,7 +75,7 @@ class Speak(msgspec.Struct, frozen=True, tag=True):
 
 
 class Started(msgspec.Struct, frozen=True, tag=True):
-    """Answers `Start`."""
+    """The response to `Start`."""
 
     pid: int
     """0 when the system could not create a process."""
@@ -143,10 +143,10 @@ def _serve_requests(
                         pid = children.start(start)
                     except OSError:
                         pid = 0
-                    answer(channel, Started(pid))
+                    respond(channel, Started(pid))
 
 
-def answer(channel: socket.socket, message: Started | Ended) -> None:
+def respond(channel: socket.socket, message: Started | Ended) -> None:
     channel.sendall(msgspec.json.encode(message) + b"\n")
 
 
@@ -215,7 +215,7 @@ class GuardedChildren:
             if not pid:
                 return
             self._pids.discard(pid)
-            answer(self._channel, Ended(pid, status))
+            respond(self._channel, Ended(pid, status))
 
     def start(self, start: Start) -> int:
         if start.may_fork and platform.may_fork():

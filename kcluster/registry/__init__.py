@@ -6,11 +6,11 @@ Server
     subjects     the state, which changes only by replaying those records: begin here
     parsed       parses schemas with their references, and keeps some
     changes      decides which records a request writes
-    routes       the answer to each request; `request` reads its path and its body
+    routes       the response to each request; `request` reads its path and its body
     topic        reads and appends records
     store        keeps the state equal to the topic
     server       HTTP
-    access       TLS, sign-in and ACLs of a cluster's own registry
+    access       TLS, authentication and ACLs of a cluster's own registry
 
 Client
 client        requests to any registry

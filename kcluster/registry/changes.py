@@ -151,11 +151,11 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
         for each in live
         if given.id in (NOT_GIVEN, each.id) and given.version in (NOT_GIVEN, each.version)
     ]
-    if known := find_verbatim(given, fitting):
-        return [], known
+    if existing := find_verbatim(given, fitting):
+        return [], existing
     new = candidate(subjects, given, normalize=normalize)
-    if known := find(subjects, new, fitting, by_text=given.id != NOT_GIVEN):
-        return [], known
+    if existing := find(subjects, new, fitting, by_text=given.id != NOT_GIVEN):
+        return [], existing
     _ensure_writable(subjects, subject)
     number = versions[-1].version + 1 if versions else 1
     if subjects.mode(subject) == "IMPORT":
@@ -243,18 +243,18 @@ def _saved_id(subjects: Subjects, new_id: int = 0) -> list[Entry]:
 def delete_version(
     subjects: Subjects, subject: str, number: int, *, permanent: bool
 ) -> tuple[list[Entry], int]:
-    found = subjects.version(subject, number, deleted=permanent or number != LATEST)
-    name = f"Subject '{subject}' Version {found.version}"
-    if found.deleted and not permanent:
+    version = subjects.version(subject, number, deleted=permanent or number != LATEST)
+    name = f"Subject '{subject}' Version {version.version}"
+    if version.deleted and not permanent:
         message = f"{name} was soft deleted. Set permanent=true to delete permanently."
         raise RegistryError(Code.VERSION_SOFT_DELETED, message)
-    if permanent and not found.deleted:
+    if permanent and not version.deleted:
         message = f"{name} was not deleted first before being permanently deleted."
         raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, message)
-    _ensure_deletable(subjects, [found], permanent=permanent)
+    _ensure_deletable(subjects, [version], permanent=permanent)
     if permanent:
-        return _removed(subjects, [found]), found.version
-    return [entry_of(replace(found, deleted=True))], found.version
+        return _removed(subjects, [version]), version.version
+    return [entry_of(replace(version, deleted=True))], version.version
 
 
 def delete_subject(

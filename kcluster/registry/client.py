@@ -98,7 +98,7 @@ class RequestFailed(UsageError):
 
 
 class Refused(RequestFailed):
-    """The registry has answered with an error. `code` is an `errors.Code`, or an HTTP status."""
+    """The registry has responded with an error. `code` is an `errors.Code`, or an HTTP status."""
 
     status = 0
     code = 0
@@ -117,15 +117,15 @@ class NoResponse(Unreachable, NotRunning):
 
 
 class _TooLarge(OSError):
-    """An answer has more than ANSWER_BYTES_MAX."""
+    """A response has more than ANSWER_BYTES_MAX."""
 
 
 def split_url(text: str) -> tuple[str, str, str]:
-    """The URL without a sign-in, and the user and the password in it. Of several URLs with commas
+    """The URL without credentials, and the user and the password in it. Of several URLs with commas
     between them, the first one counts. Raises UsageError for what is no such URL."""
     scheme, _, rest = re.split(r",\s*(?=https?://)", text.strip())[0].partition("://")
     # People paste passwords with a slash in them, at which urlsplit would end the host.
-    sign_in, _, place = rest.rpartition("@")
+    user_info, _, place = rest.rpartition("@")
     url = f"{scheme.lower()}://{place.rstrip('/')}"
     try:
         parts = urlsplit(url)
@@ -135,7 +135,7 @@ def split_url(text: str) -> tuple[str, str, str]:
     if not is_valid or re.search(r"[^!-~]|[?#]", url):
         why = "it has to be http://HOST:PORT or https://HOST:PORT, in ASCII; a path may follow"
         raise InvalidInput("the URL of the schema registry is not valid", why)
-    user, _, password = sign_in.partition(":")
+    user, _, password = user_info.partition(":")
     return url, unquote(user), unquote(password)
 
 
@@ -158,7 +158,7 @@ class RegistryClient:
         when the URL is not valid, or a certificate cannot be read."""
         self.url, user, password = split_url(url)
         self.timeout_s = timeout_s
-        """How long a request waits for the connection, and for the answer."""
+        """How long a request waits for the connection, and for the response."""
         self.patience_s = retries.PATIENCE_S
         """No retry begins later than this after the first attempt of a request."""
         self._has_served = False
@@ -209,7 +209,7 @@ class RegistryClient:
             listed = self.ask(list[Entry], "GET", "/schemas?latestOnly=true")
         except Refused:
             listed = []
-        # Some registries lack this route, and others limit the length of its answer.
+        # Some registries lack this route, and others limit the length of its response.
         found = {each.subject: each for each in sorted(listed, key=lambda each: each.version or 0)}
         return [found.get(subject) or self.version(subject) for subject in subjects]
 
@@ -262,13 +262,13 @@ class RegistryClient:
                     first = f"it is incompatible with {subject} at the level {self.level(subject)}"
                     refusal.why = "\n".join(map(printable, [first, *found.messages]))[:REASON_MAX]
             raise
-        # Registries before Confluent's 8.0 only answer with the id.
+        # Registries before Confluent's 8.0 only respond with the id.
         return self.ask(Entry, "POST", subject_path(subject), entry)
 
     def parsed(self, entry: Entry) -> tuple[Schema, int]:
         """The schema with its references, and the length of all their texts. Raises
         InvalidSchema."""
-        known: dict[tuple[str, int], Schema] = {}
+        schemas: dict[tuple[str, int], Schema] = {}
         size = count = 0
 
         def read(entry: Entry, chain: tuple[tuple[str, int], ...]) -> Schema:
@@ -281,9 +281,9 @@ class RegistryClient:
                 key = each.subject, each.version
                 if key in chain:
                     raise InvalidSchema(f"the references of {each.subject} form a circle")
-                if key not in known:
-                    known[key] = read(self.version(*key, deleted=True), (*chain, key))
-                references[each.name] = known[key]
+                if key not in schemas:
+                    schemas[key] = read(self.version(*key, deleted=True), (*chain, key))
+                references[each.name] = schemas[key]
             return parse(entry.type, entry.schema, references, is_stored=True)
 
         return read(entry, ()), size
@@ -291,7 +291,7 @@ class RegistryClient:
     # --- requests
 
     def request(self, method: str, path: str, body: object = None) -> Any:
-        """Send `body` as JSON, and return the JSON of the answer. `path` begins with a slash."""
+        """Send `body` as JSON, and return the JSON of the response. `path` begins with a slash."""
         return self.ask(object, method, path, body)
 
     def find(self, kind: type[T], method: str, path: str, body: object = None) -> T | None:
@@ -302,17 +302,17 @@ class RegistryClient:
             return None
 
     def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
-        """As `request`, for an answer that has to be of this type."""
+        """As `request`, for a response that has to be of this type."""
         content = None if body is None else msgspec.json.encode(body)
-        answer = self._with_retries(method, path, content)
+        response = self._with_retries(method, path, content)
         try:
-            return msgspec.json.decode(answer or b"null", type=kind)
+            return msgspec.json.decode(response or b"null", type=kind)
         except (ValueError, RecursionError) as error:
             why = printable(f"its answer to {method} {path} cannot be read: {error}")
             raise Unreachable(f"{self.url} does not answer like a schema registry", why) from None
 
     def pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
-        """The items of a list whose answers the registry may cut off, as Confluent's does with
+        """The items of a list whose responses the registry may cut off, as Confluent's does with
         `/schemas` after 1,000, and whether they are known to be all. That is unknown if the
         registry ignores `offset`. `path` has a query, and the items are hashable."""
         items: dict[T, None] = {}
@@ -357,14 +357,14 @@ class RegistryClient:
         except IndexError:
             self._connections.append(connection := self._new_connection())
         try:
-            response, answer = self._exchange(connection, method, path, content)
+            response, result = self._exchange(connection, method, path, content)
         finally:
             self._idle.append(connection)
         if response.status not in retries.TEMPORARY_STATUSES:
             self._has_served = True
         if not 200 <= response.status < 300:
-            raise self._refusal(response, answer)
-        return answer
+            raise self._refusal(response, result)
+        return result
 
     def _exchange(
         self, connection: http.client.HTTPConnection, method: str, path: str, content: bytes | None
@@ -425,10 +425,10 @@ class RegistryClient:
         failure.is_temporary = not isinstance(error, _TooLarge | ssl.SSLCertVerificationError)
         return failure
 
-    def _refusal(self, response: http.client.HTTPResponse, answer: bytes) -> Refused:
+    def _refusal(self, response: http.client.HTTPResponse, result: bytes) -> Refused:
         status, hint = response.status, ""
         try:
-            failure = msgspec.json.decode(answer, type=_Failure)
+            failure = msgspec.json.decode(result, type=_Failure)
         except (ValueError, RecursionError):
             failure = _Failure(status)
         why = failure.message or f"HTTP status {status}, {response.reason}"
@@ -463,13 +463,13 @@ msgspec.json.Decoder(tuple[Entry, _Failure, _Level, _Reasons])
 
 def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:
     """A client for the registry of a running cluster of this machine; None if it has none. With
-    `user`, it signs in as `local_login` does; otherwise it may do everything, as the owner."""
-    found = running_cluster(cluster)
-    if not found.registry_url:
+    `user`, it authenticates as `local_login` does; otherwise it may do everything, as the owner."""
+    stored = running_cluster(cluster)
+    if not stored.registry_url:
         return None
-    if user is not None or found.security == Security():
-        return RegistryClient(found.registry_url, local_login(cluster, user)[1])
+    if user is not None or stored.security == Security():
+        return RegistryClient(stored.registry_url, local_login(cluster, user)[1])
     files = security_dir(locate(cluster))
-    ca = str(files / "ca.pem") if found.security.has_tls else ""
+    ca = str(files / "ca.pem") if stored.security.has_tls else ""
     owner = ClientSecurity(ca=ca, token_file=str(registry_token_file(files)))
-    return RegistryClient(found.registry_url, owner)
+    return RegistryClient(stored.registry_url, owner)

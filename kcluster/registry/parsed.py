@@ -151,7 +151,7 @@ class ParsedSchemas:
 
     def _referenced(self, root: Version) -> list[Version]:
         """All versions that `root` needs, each after those that it needs itself."""
-        found: list[Version] = []
+        needed: list[Version] = []
         depths: dict[Place, int] = {}
         path: list[Place] = []
 
@@ -167,18 +167,18 @@ class ParsedSchemas:
                     path.append(place)
                     depths[place] = depth_below(target)
                     path.pop()
-                    found.append(target)
+                    needed.append(target)
                 depth = max(depth, 1 + depths.get(place, 0))
                 if len(path) + depth > DEPTH_MAX:
                     raise InvalidSchema(f"a chain of its references is longer than {DEPTH_MAX}")
-                if len(found) > REFERENCES_MAX:
+                if len(needed) > REFERENCES_MAX:
                     raise InvalidSchema(f"it refers to more than {REFERENCES_MAX:,} schemas")
             return depth
 
         depth_below(root)
-        if sum(len(each.schema) for each in found) > REFERENCED_BYTES_MAX:
+        if sum(len(each.schema) for each in needed) > REFERENCED_BYTES_MAX:
             raise InvalidSchema(f"its references have more than {REFERENCED_BYTES_MAX:,} bytes")
-        return found
+        return needed
 
 
 def _keys(versions: list[Version]) -> dict[Place, bytes]:

@@ -25,21 +25,21 @@ class Needs(enum.Enum):
 
     NOTHING = enum.auto()
     KNOWN = enum.auto()
-    """The route reads what never changes, so it is answered from memory while brokers are down."""
+    """The route reads what never changes, so it is served from memory while brokers are down."""
     CURRENT = enum.auto()
     WRITE = enum.auto()
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The answer to a request, which is sent after the records have been written."""
+    """The response to a request, which is sent after the records have been written."""
 
     entries: Sequence[Entry]
     answer: object
 
 
 Handler = Callable[[Subjects, Request], object]
-"""Returns the answer: bytes, or a value for JSON. That of a write returns a Decision."""
+"""Returns the response: bytes, or a value for JSON. That of a write returns a Decision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +102,7 @@ _route("GET", Needs.NOTHING, "/contexts")(lambda *_: ["."])
 _route("GET", Needs.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
 
 
-# --- the fields of answers ------------------------------------------------------------------
+# --- the fields of responses ------------------------------------------------------------------
 
 
 def _text(subjects: Subjects, request: Request, version: Version) -> str:
@@ -137,8 +137,8 @@ def _version_fields(subjects: Subjects, request: Request, version: Version) -> d
 
 def _with_id(subjects: Subjects, request: Request) -> Version:
     schema_id = request.id
-    if schema_id is not None and (found := subjects.with_id(schema_id)):
-        return found
+    if schema_id is not None and (version := subjects.with_id(schema_id)):
+        return version
     raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['id']} not found")
 
 
@@ -155,8 +155,8 @@ def _text_by_id(subjects: Subjects, request: Request) -> object:
 
 @_route("GET", Needs.KNOWN, "/schemas/guids/{guid}")
 def _schema_by_guid(subjects: Subjects, request: Request) -> object:
-    if found := subjects.with_guid(request.named["guid"].lower()):
-        return _schema_fields(subjects, request, found[0])
+    if versions := subjects.with_guid(request.named["guid"].lower()):
+        return _schema_fields(subjects, request, versions[0])
     raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
 
@@ -176,13 +176,13 @@ def _subjects_of_id(subjects: Subjects, request: Request) -> object:
 def _schemas(subjects: Subjects, request: Request) -> object:
     deleted, prefix = request.flag("deleted"), request.prefix
     first = -1 if request.flag("latestOnly") else 0
-    found = [
+    versions = [
         each
         for name in subjects.names(deleted=deleted)
         if name.startswith(prefix)
         for each in subjects.versions(name, deleted=deleted)[first:]
     ]
-    return [_version_fields(subjects, request, each) for each in request.page(found)]
+    return [_version_fields(subjects, request, each) for each in request.page(versions)]
 
 
 # --- subjects ---------------------------------------------------------------------------------
@@ -208,8 +208,8 @@ def _subjects(subjects: Subjects, request: Request) -> object:
 @_route("GET", Needs.CURRENT, "/subjects/{subject}/versions")
 def _versions(subjects: Subjects, request: Request) -> object:
     only_deleted = request.flag("deletedOnly")
-    found = subjects.existing(request.subject, deleted=only_deleted or request.flag("deleted"))
-    return request.page([each.version for each in found if each.deleted or not only_deleted])
+    versions = subjects.existing(request.subject, deleted=only_deleted or request.flag("deleted"))
+    return request.page([each.version for each in versions if each.deleted or not only_deleted])
 
 
 @_route("GET", Needs.KNOWN, "/subjects/{subject}/versions/{version}")
@@ -224,19 +224,19 @@ def _text_of_version(subjects: Subjects, request: Request) -> object:
 
 @_route("GET", Needs.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
 def _referrers(subjects: Subjects, request: Request) -> object:
-    found = subjects.version(request.subject, request.version, deleted=request.version != LATEST)
-    return request.page(sorted({each.id for each in subjects.referrers(found)}))
+    version = subjects.version(request.subject, request.version, deleted=request.version != LATEST)
+    return request.page(sorted({each.id for each in subjects.referrers(version)}))
 
 
 @_route("POST", Needs.CURRENT, "/subjects/{subject}")
 def _look_up(subjects: Subjects, request: Request) -> object:
     versions = subjects.existing(request.subject, deleted=request.flag("deleted"))
-    found = changes.find_verbatim(request.schema(), versions)
-    found = found or changes.find(subjects, new := _candidate(subjects, request), versions)
-    if found is None:
+    version = changes.find_verbatim(request.schema(), versions)
+    version = version or changes.find(subjects, new := _candidate(subjects, request), versions)
+    if version is None:
         new.ensure_flawless()
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
-    return _version_fields(subjects, request, found)
+    return _version_fields(subjects, request, version)
 
 
 @_route("POST", Needs.WRITE, "/subjects/{subject}/versions")

@@ -174,17 +174,17 @@ class SchemaFiles:
     def _add_import_paths(self) -> None:
         """A file that nothing here imports gets its path in the directory, for other schemas."""
         protos = [each for each in self._files.values() if each.type is SchemaType.PROTOBUF]
-        meant: dict[str, set[_File]] = {}
+        targets: dict[str, set[_File]] = {}
         for name, target in (pair for file in protos for pair in file.references.items()):
             if isinstance(target, _File):
-                meant.setdefault(name, set()).add(target)
-        unused = set(protos).difference(*meant.values())
+                targets.setdefault(name, set()).add(target)
+        unused = set(protos).difference(*targets.values())
         for place in (each for each in self._places if each.is_recursive):
             for path in place.files:
                 file = self._files.get(_absolute(path))
                 if file in unused and not _is_of_topic(file.subject):
-                    meant.setdefault(os.path.relpath(path, place.root), {file})
-        for name, (file, *others) in meant.items():
+                    targets.setdefault(os.path.relpath(path, place.root), {file})
+        for name, (file, *others) in targets.items():
             if others:
                 why = "serializers will not find it, because it means several files"
                 self.notes.append(printable(f"the import {name} gets no subject: {why}"))
@@ -253,24 +253,24 @@ class SchemaFiles:
             verdict = client.find(_Verdict, "POST", route, entry)
         if verdict is None:
             # A registry cannot judge a schema whose references it does not have yet.
-            found = self._compare(file, sorted(versions or ()))
+            reasons = self._compare(file, sorted(versions or ()))
         else:
-            found = [] if verdict.is_compatible else verdict.messages or ["no reason is given"]
-        return Checked(file.path, file.subject, None, not versions, found)
+            reasons = [] if verdict.is_compatible else verdict.messages or ["no reason is given"]
+        return Checked(file.path, file.subject, None, not versions, reasons)
 
     def _compare(self, file: _File, versions: list[int]) -> list[str]:
         new = self._schema(file)
         level = self._client.level(file.subject) if versions else "NONE"
         if not level.endswith("TRANSITIVE"):
             versions = [] if level == "NONE" else versions[-1:]
-        found = []
+        reasons = []
         for version in versions:
             old, _ = self._client.parsed(self._client.version(file.subject, version))
             if old.type is not new.type:
-                found.append(f"Version {version} has the type {old.type}.")
+                reasons.append(f"Version {version} has the type {old.type}.")
                 continue
-            found += violations(level, new, old, version)
-        return found
+            reasons += violations(level, new, old, version)
+        return reasons
 
     def _schema(self, source: _File | Entry) -> Schema:
         if isinstance(source, Entry):
@@ -345,13 +345,13 @@ class SchemaFiles:
         else:
             subjects = [name, name.rpartition(".")[0], PurePosixPath(name).stem]
         for subject in filter(None, dict.fromkeys(subjects)):
-            found = self._latest_of(subject)
-            if found is not None and found.type is file.type and subject != file.subject:
-                return found
-        for found in self._latest:
-            is_other = found.type is file.type and found.subject != file.subject
-            if is_other and name in _own_names(found.type, found.schema):
-                return found
+            entry = self._latest_of(subject)
+            if entry is not None and entry.type is file.type and subject != file.subject:
+                return entry
+        for entry in self._latest:
+            is_other = entry.type is file.type and entry.subject != file.subject
+            if is_other and name in _own_names(entry.type, entry.schema):
+                return entry
         why = "no file beside it, no given file and no subject has this name or defines it"
         if file.type is SchemaType.JSON and PurePosixPath(name).name == file.path.name:
             why = 'if the schema means itself, it needs this name as its "$id"'

@@ -36,7 +36,8 @@ CONNECTIONS_MAX: Final = 500
 """A further connection waits in the listener's queue until another one has ended."""
 
 IDLE_MS: Final = 60_000
-"""How long the server waits for the whole of the next request, or until an answer is taken."""
+"""How long the server waits for the whole of the next request, or until the client has read a
+response."""
 
 HEAD_BYTES_MAX: Final = 64 << 10
 BODY_BYTES_MAX: Final = 4 * TEXT_BYTES_MAX
@@ -60,7 +61,7 @@ def serve(
     names: Collection[str] = (),
     on_ready: Callable[[], object] = lambda: None,
 ) -> NoReturn:
-    """Answer requests on sockets that listen already.
+    """Serve requests on sockets that listen already.
 
     `connect` returns the cluster that has `_schemas`. `tls` returns the settings for each new
     connection. `check(authorization, is_write, connection)` gets that header of each request, and
@@ -105,7 +106,7 @@ class Server:
         """The parameters without effect that the log has named."""
 
     def talk(self, connection: socket.socket) -> None:
-        """Answer the requests of a connection until it ends, and close it."""
+        """Serve the requests of a connection until it ends, and close it."""
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             stack.enter_context(connection).settimeout(IDLE_MS / 1000)
             # Each TLS connection begins with a record of the type 22 (RFC 8446, 5.1).
@@ -190,18 +191,18 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         with contextlib.ExitStack() as held:
             body = self._body(held)
             try:
-                answer = self._answer(body)
+                response = self._response_body(body)
             except RegistryError as error:
                 self._refuse(error)
             except Exception:
                 _log.exception("the registry failed to answer %r", self.requestline)
                 self._refuse(RegistryError(500, "The registry has a bug. Its log has the details."))
             else:
-                self._send(HTTPStatus.OK, answer)
+                self._send(HTTPStatus.OK, response)
 
     do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _respond  # noqa: N815
 
-    def _answer(self, body: bytes) -> bytes:
+    def _response_body(self, body: bytes) -> bytes:
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
         if self._may_be_rebound():
@@ -226,10 +227,10 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         for name in set(request.not_followed()) - self._server.logged:
             self._server.logged.add(name)
             _log.warning("the registry ignores the parameter %s, which a request has set", name)
-        answer = self._server.store.answer(
+        response = self._server.store.answer(
             route.needs, lambda subjects: route.decide(subjects, request)
         )
-        return answer if isinstance(answer, bytes) else msgspec.json.encode(answer)
+        return response if isinstance(response, bytes) else msgspec.json.encode(response)
 
     def _may_be_rebound(self) -> bool:
         """Whether a browser has sent this request to a loopback address under a foreign name."""
@@ -249,7 +250,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
 
     def _body(self, held: contextlib.ExitStack) -> bytes:
         """A body above the limit is read to its end too: a client that cannot send all of it
-        reports a broken connection, and not the answer."""
+        reports a broken connection, and not the response."""
         body, size = bytearray(), 0
         for part in self._parts():
             if size <= SMALL_BODY_BYTES < size + len(part):

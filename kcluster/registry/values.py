@@ -39,7 +39,7 @@ WAIT_S: Final = 2.0
 PAUSE_FACTOR: Final = 20
 """Requests that give no schema may take WAIT_S together. Beyond that, each is followed by a pause
 that is this many times as long, in which records with new ids stay undecoded. So neither random
-bytes nor a registry that does not answer hold up a reader for long."""
+bytes nor a registry that does not respond hold up a reader for long."""
 
 PATIENCE_S: Final = 1.5
 """A reader repeats a request only within this time, which has room for `Retry-After: 1`."""
@@ -127,7 +127,7 @@ class Values:
         self._clock = clock
         self._lock = threading.Lock()
         self._known = LruCache[_Known](CACHE_BYTES_MAX)
-        self._ask_at = dict.fromkeys((True, False), float("-inf"))
+        self._paused_until = dict.fromkeys((True, False), float("-inf"))
         """When the pause ends, for keys and for values. Keys that only look as if they had a schema
         must not keep values from being decoded."""
         self._why_paused = ""
@@ -162,17 +162,17 @@ class Values:
             raise SchemaMismatch(id, error) from None
 
     def _schema(self, id: int | str, *, is_key: bool) -> Schema:
-        known, now = self._known.get(id), self._clock()
-        if known is None or known.until <= now:
-            if now < self._ask_at[is_key] and not self._is_patient:
+        cached, now = self._known.get(id), self._clock()
+        if cached is None or cached.until <= now:
+            if now < self._paused_until[is_key] and not self._is_patient:
                 # Binary keys often name unknown ids only by chance.
                 error = SchemaUnavailable if self._has_failed or not is_key else Undecodable
                 raise error(self._why_paused)
-            known = self._fetch(id, now, is_key=is_key)
-            self._known.put(id, known, known.size)
-        if isinstance(known.found, str):
-            raise known.error(known.found)
-        return known.found
+            cached = self._fetch(id, now, is_key=is_key)
+            self._known.put(id, cached, cached.size)
+        if isinstance(cached.found, str):
+            raise cached.error(cached.found)
+        return cached.found
 
     def _fetch(self, id: int | str, began: float, *, is_key: bool) -> _Known:
         try:
@@ -195,10 +195,11 @@ class Values:
         ):
             # The failure says nothing about this id, so its entry has expired already.
             pause_s = max(pause_s, 1, min(problem.retry_after_s, PAUSE_MAX_S))
-            self._ask_at = dict.fromkeys(self._ask_at, now + pause_s)
+            self._paused_until = dict.fromkeys(self._paused_until, now + pause_s)
             self._why_paused, self._has_failed = why, True
             return _Known(why, ENTRY_BYTES, now, kind)
-        self._ask_at[is_key] = max(self._ask_at[is_key], now - PAUSE_FACTOR * WAIT_S) + pause_s
+        earliest = now - PAUSE_FACTOR * WAIT_S
+        self._paused_until[is_key] = max(self._paused_until[is_key], earliest) + pause_s
         self._why_paused = "too many records have named schemas that cannot be used"
         self._has_failed = False
         return _Known(why, ENTRY_BYTES + len(why), now + UNKNOWN_S, kind)
@@ -216,13 +217,13 @@ class SearchDecoder:
 
     def __call__(self, record: Record) -> list[bytes]:
         """The JSON of the key and the value, for those that have a schema."""
-        found = []
+        texts = []
         for content, is_key in ((record.key, True), (record.value, False)):
             try:
                 if decoded := self._values.decode(content, record.headers, is_key=is_key):
-                    found.append(decoded.json())
+                    texts.append(decoded.json())
             except SchemaUnavailable as problem:
                 self.problem, self.is_incomplete = str(problem), True
             except Undecodable as problem:
                 self.problem = self.problem or str(problem)
-        return found
+        return texts

@@ -159,5 +159,5 @@ def delete_records(
     response = yield Call(leader, request, 2, 3000)
     if response is None:
         return -1
-    answer = response.topics[0].partitions[0]
-    return answer.low_watermark if answer.error_code == ErrorCode.NONE else -1
+    result = response.topics[0].partitions[0]
+    return result.low_watermark if result.error_code == ErrorCode.NONE else -1

@@ -21,7 +21,7 @@ from kcluster.wire.message import Message
 NO_END_MS = 1_000_000
 """The timeout of requests. It never ends, because the state machine has its own timeouts."""
 
-Hear = Callable[[Any, bool], Any]
+OnResponse = Callable[[Any, bool], Any]
 """(response or None, is_old): called when the program handles a reply. Returns the reply that the
 state machine gets."""
 
@@ -61,11 +61,11 @@ class Application(Generic[C]):
     def _work(self, core: C) -> None:
         """Handle the results of the state machine. Called after each event."""
 
-    def _observe(self, each: Outgoing) -> Hear:
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
         """Called when a request is sent."""
         return lambda response, is_old: response
 
-    def _is_old(self, each: Outgoing) -> bool:
+    def _is_old(self, outgoing: Outgoing) -> bool:
         """Whether the reply that arrives now may show an old state: another broker has become the
         coordinator."""
         return False
@@ -96,7 +96,7 @@ class Application(Generic[C]):
 
     # --- the state machine ------------------------------------------------------------------
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         """Handle the results of the state machine, send its requests, and set its timer."""
         core = self.core
         if core is None:
@@ -127,22 +127,23 @@ class Application(Generic[C]):
             core.tick(self._now_ms)
             for connection in core.exchange.take_silent():
                 self.client.drop(connection)
-            self._go_on()
+            self._advance()
 
-    def _send(self, core: C, each: Outgoing) -> None:
-        hear = self._observe(each)
+    def _send(self, core: C, outgoing: Outgoing) -> None:
+        on_response = self._observe(outgoing)
 
         def handle(response: Any, is_old: bool) -> None:
             if self._missed is not None:
                 self._missed.append(lambda: handle(response, is_old))
             elif self.core is core:
-                core.exchange.arrived(each.correlation, hear(response, is_old), self._now_ms)
-                self._go_on()
+                response = on_response(response, is_old)
+                core.exchange.arrived(outgoing.correlation, response, self._now_ms)
+                self._advance()
 
         self.client.call(
             Call(
-                each.broker_id, each.request, each.version, NO_END_MS,
-                is_answered=each.response is not None, late_ms=self._late_ms(each.request),
+                outgoing.broker_id, outgoing.request, outgoing.version, NO_END_MS,
+                has_response=outgoing.response is not None, late_ms=self._late_ms(outgoing.request),
             ),
-            lambda response: handle(response, self._is_old(each)),
+            lambda response: handle(response, self._is_old(outgoing)),
         )  # fmt: skip

@@ -47,7 +47,7 @@ class Call:
     request: Message
     version: int
     timeout_ms: int = REQUEST_TIMEOUT_MS
-    is_answered: bool = True
+    has_response: bool = True
     """False for Produce with acks=0."""
     late_ms: int = 0
     """If not 0, the client gives the connection up before the request has left it. The broker
@@ -115,18 +115,18 @@ class SimClient:
 
     def run_task(self, task: Task) -> None:
         self.running += 1
-        self._go(task, None)
+        self._resume_task(task, None)
 
-    def _go(self, task: Task, outcome: Any) -> None:
+    def _resume_task(self, task: Task, outcome: Any) -> None:
         try:
             step = task.send(outcome)
         except StopIteration:
             self.running -= 1
             return
         if isinstance(step, Sleep):
-            self.cluster.scheduler.after(step.ms * MS, lambda: self._go(task, None))
+            self.cluster.scheduler.after(step.ms * MS, lambda: self._resume_task(task, None))
         elif isinstance(step, Call):
-            self.call(step, lambda response: self._go(task, response))
+            self.call(step, lambda response: self._resume_task(task, response))
         else:
             self._call_all(step, task)
 
@@ -139,7 +139,7 @@ class SimClient:
             outcomes[index] = outcome
             left -= 1
             if left == 0:
-                self._go(task, outcomes)
+                self._resume_task(task, outcomes)
 
         for index, call in enumerate(calls):
             self.call(call, lambda outcome, index=index: done(index, outcome))  # type: ignore[misc]
@@ -158,7 +158,7 @@ class SimClient:
             self._connections[call.broker] = connection
         self._correlation += 1
         correlation = self._correlation
-        if call.is_answered:
+        if call.has_response:
             self._waiting[connection, correlation] = _Waiting(call, done)
         else:
             self.cluster.scheduler.after(MS, lambda: done(None))
@@ -402,14 +402,14 @@ class Producer:
         """Record the outcome of a batch. Returns False when it has to be sent again."""
         if response is None:
             return False
-        answer = response.responses[0].partition_responses[0]
-        code = answer.error_code
+        result = response.responses[0].partition_responses[0]
+        code = result.error_code
         for sent in batch.sends:
             sent.error = ErrorCode(code).name if code else ""
         if code == ErrorCode.NONE:
             for index, sent in enumerate(batch.sends):
                 sent.outcome = OK
-                sent.offset = answer.base_offset + index if answer.base_offset >= 0 else -1
+                sent.offset = result.base_offset + index if result.base_offset >= 0 else -1
             return True
         if code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER and self.is_idempotent:
             for sent in batch.sends:

@@ -60,7 +60,7 @@ class Compactors:
             compactor = Compactor(number, process, carry_out(process.disk), random)
             self.running[id] = compactor
             self.note(f"compactor {id} starts on {number}")
-            self._go_on(compactor)
+            self._schedule_operation(compactor)
 
     def reap(self, id: int) -> None:
         """Remove the compactor of a broker that has ended, because both end together."""
@@ -73,7 +73,7 @@ class Compactors:
             self.note(f"kill compactor {id}")
             self._end(compactor, KILLED_STATUS)
 
-    def _go_on(self, compactor: Compactor) -> None:
+    def _schedule_operation(self, compactor: Compactor) -> None:
         delay_us = draw(compactor.random, self.operation_us)
         self.scheduler.after(delay_us, lambda: self._work(compactor))
 
@@ -90,7 +90,7 @@ class Compactors:
         elif compactor.process.disk.perform(operation):
             self._end(compactor, FAILED_STATUS)
         else:
-            self._go_on(compactor)
+            self._schedule_operation(compactor)
 
     def _end(self, compactor: Compactor, status: int) -> None:
         process = compactor.process

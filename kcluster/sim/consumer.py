@@ -43,9 +43,9 @@ class Consumer:
     is_from_latest: bool = False
     rack: str = ""
     reads_from: int = -1
-    """The follower that it reads from; -1 for the leader."""
+    """The follower that the consumer reads from; -1 for the leader."""
     is_committed: bool = False
-    """Whether it reads only records of committed transactions (read_committed)."""
+    """Whether the consumer reads only records of committed transactions (read_committed)."""
 
     def task(self) -> Task:
         client = self.client
@@ -60,18 +60,18 @@ class Consumer:
             is_failed = response is None or response.error_code
             if not is_failed and not response.responses:
                 continue  # The consumer is over its quota.
-            answer = None if is_failed else response.responses[0].partitions[0]
-            if answer is not None and answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+            result = None if is_failed else response.responses[0].partitions[0]
+            if result is not None and result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                 self.reads_from = -1
                 yield from self._reset(leader)
-            elif answer is None or answer.error_code:
+            elif result is None or result.error_code:
                 client.forget_leader(self.tp)
                 self.reads_from = -1
                 yield Sleep(RETRY_BACKOFF_MS)
-            elif answer.preferred_read_replica >= 0:
-                self.reads_from = answer.preferred_read_replica
+            elif result.preferred_read_replica >= 0:
+                self.reads_from = result.preferred_read_replica
             else:
-                self._take(answer)
+                self._consume_batches(result)
 
     def _request(self) -> f.FetchRequest:
         partition = f.FetchPartition(
@@ -128,13 +128,13 @@ class Consumer:
         response = yield Call(leader, lo.ListOffsetsRequest(replica_id=-1, topics=[topic]), 7)
         if response is None:
             return -1
-        answer = response.topics[0].partitions[0]
-        return -1 if answer.error_code else int(answer.offset)
+        result = response.topics[0].partitions[0]
+        return -1 if result.error_code else int(result.offset)
 
-    def _take(self, answer: f.PartitionData) -> None:
+    def _consume_batches(self, response: f.PartitionData) -> None:
         fresh = []
-        aborted = aborted_of(answer)
-        data = memoryview(bytes(answer.records or b""))
+        aborted = aborted_of(response)
+        data = memoryview(bytes(response.records or b""))
         for position, header in batches(data):
             whole = data[position : position + header.size]
             marker = read_marker(whole) if header.is_control else None

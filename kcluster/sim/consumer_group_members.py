@@ -16,7 +16,7 @@ from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
 from kcluster.client_core.membership import CONSUMER, MembershipSettings
 from kcluster.errors import ErrorCode
 from kcluster.model import TopicPartition
-from kcluster.sim.application import Hear
+from kcluster.sim.application import OnResponse
 from kcluster.sim.clients import SimClient
 from kcluster.sim.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.group_clients import Coordinators, GroupMember, GroupPlan
@@ -38,8 +38,8 @@ class ConsumerGroupMember(GroupMember):
         self._pattern = "|".join(topics) if plan.has_pattern else None
         self._instance_id = instance_id
         self._assigned_between: dict[tuple[bytes, int], tuple[int, int]] = {}
-        """By topic id and partition: when the last heartbeat that assigned it was sent and
-        answered.
+        """By topic id and partition: when the last heartbeat that assigned it was sent, and
+        when its response arrived.
         """
 
     def _membership(self) -> MembershipSettings:
@@ -52,14 +52,14 @@ class ConsumerGroupMember(GroupMember):
             instance_id=self._instance_id,
         )
 
-    def _look_for_problems(self, core: GroupConsumerCore) -> None:
+    def _report_problems(self, core: GroupConsumerCore) -> None:
         problem = core.problem
         if problem is None or problem.code != ErrorCode.UNRELEASED_INSTANCE_ID:
             # A static member cannot come back before the session of its killed process has expired.
-            super()._look_for_problems(core)
+            super()._report_problems(core)
 
-    def _observe(self, each: Outgoing) -> Hear:
-        request = each.request
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        request = outgoing.request
         if (
             self._pattern is not None
             and isinstance(request, h.ConsumerGroupHeartbeatRequest)
@@ -68,14 +68,14 @@ class ConsumerGroupMember(GroupMember):
             # Other clients can subscribe with a regular expression.
             request.subscribed_topic_names = None
             request.subscribed_topic_regex = self._pattern
-        return super()._observe(each)
+        return super()._observe(outgoing)
 
     @property
     def _id(self) -> str:
         assert self.core is not None
         return self.core.membership.member_id
 
-    def _has_got(self, event: Assigned) -> None:
+    def _record_assignment(self, event: Assigned) -> None:
         assert self.core is not None
         history, generation = self._history, event.generation
         self.client.cluster.note(f"{self._id} epoch {generation}: {list(event.partitions)}")
@@ -87,11 +87,11 @@ class ConsumerGroupMember(GroupMember):
             history.assigned(self.plan.group, generation, who, [tp], asked)
             history.ownership.given(self._group_partition(tp), self._id, asked, answered)
 
-    def _has_let_go(self, partitions: Sequence[TopicPartition]) -> None:
+    def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
         for tp in partitions:
             self._history.ownership.revoked(self._group_partition(tp), self._id)
 
-    def _heard(
+    def _record_response(
         self,
         request: Any,
         response: Any,
@@ -100,7 +100,7 @@ class ConsumerGroupMember(GroupMember):
         is_old: bool,
     ) -> None:
         if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
-            super()._heard(request, response, asked, commits, is_old)
+            super()._record_response(request, response, asked, commits, is_old)
         elif not response.error_code and self.core is not None:
             answered = self._history.moment()
             if request.member_epoch > JOINS and not is_old:

@@ -34,7 +34,7 @@ from kcluster.core.traces import (
 )
 from kcluster.errors import ErrorCode
 from kcluster.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
-from kcluster.sim.application import Application, Hear
+from kcluster.sim.application import Application, OnResponse
 from kcluster.sim.clients import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import Process
@@ -125,7 +125,7 @@ class RemovalsAfterPauses:
 
     def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
-        self._went_on_ms: dict[int, int] = {}
+        self._resumed_ms: dict[int, int] = {}
         """When each broker continued after it had stood still."""
         self._follows_expiry = False
         """Whether the last trace was of an expired session. Its rebalance is traced next."""
@@ -134,9 +134,9 @@ class RemovalsAfterPauses:
     def _traced(self, process: Process, trace: Any) -> None:
         now_ms = self._cluster.now_ms
         if isinstance(trace, Warned) and trace.kind == WarningKind.PROCESS_STOOD_STILL:
-            self._went_on_ms[process.id] = now_ms
+            self._resumed_ms[process.id] = now_ms
         elif isinstance(trace, GroupRebalancing) and self._follows_expiry:
-            listened_ms = now_ms - self._went_on_ms.get(process.id, now_ms - self.LEAST_MS)
+            listened_ms = now_ms - self._resumed_ms.get(process.id, now_ms - self.LEAST_MS)
             require(
                 listened_ms >= self.LEAST_MS, "unheard-member",
                 "a coordinator that stood still waits for heartbeats",
@@ -177,13 +177,13 @@ class GroupMember(Application[GroupConsumerCore]):
             if core is None:
                 self._begin()
             elif core.is_out:
-                self._look_for_problems(core)
+                self._report_problems(core)
                 self.core = None
             elif not self.is_settled and chance.random() < self.plan.restless:
                 match chance.choice(["leave", "die", "stand still"]):
                     case "leave":
                         core.leave(client.cluster.now_ms)
-                        self._go_on()
+                        self._advance()
                     case "die":
                         self.die()
                     case _:
@@ -193,7 +193,7 @@ class GroupMember(Application[GroupConsumerCore]):
             yield Sleep(chance.randint(100, 2500))
         if self.core is not None and not self.core.is_out:
             self.core.leave(client.cluster.now_ms)
-            self._go_on()
+            self._advance()
 
     def _begin(self) -> None:
         self._starts += 1
@@ -208,7 +208,7 @@ class GroupMember(Application[GroupConsumerCore]):
             member_id=f"{self.client.name}/{self._starts}",
         )
         self.core.join(self.client.cluster.now_ms)
-        self._go_on()
+        self._advance()
 
     def _membership(self) -> MembershipSettings:
         return MembershipSettings(
@@ -222,7 +222,7 @@ class GroupMember(Application[GroupConsumerCore]):
 
     def die(self) -> None:
         assert self.core is not None
-        self._has_let_go(sorted(self.core.membership.owned))
+        self._record_revocation(sorted(self.core.membership.owned))
         self._taken.clear()
         super().die()
 
@@ -233,7 +233,7 @@ class GroupMember(Application[GroupConsumerCore]):
         self._taken.clear()
         super()._wake()
 
-    def _look_for_problems(self, core: GroupConsumerCore) -> None:
+    def _report_problems(self, core: GroupConsumerCore) -> None:
         if core.problem is not None:
             self.client.unexpected_errors.append(f"{self.client.name} is out: {core.problem}")
         for tp, error in core.consumer.problems:
@@ -244,9 +244,9 @@ class GroupMember(Application[GroupConsumerCore]):
             if isinstance(event, Assigned):
                 self._serial += 1
                 self._assignments.update(dict.fromkeys(event.partitions, self._serial))
-                self._has_got(event)
+                self._record_assignment(event)
             else:
-                self._has_let_go(event.partitions)
+                self._record_revocation(event.partitions)
         core.events.clear()
         if self._taken and self._random.random() < 0.7:
             core.done(self._taken)
@@ -270,24 +270,25 @@ class GroupMember(Application[GroupConsumerCore]):
 
     # --- the history ------------------------------------------------------------------------
 
-    def _observe(self, each: Outgoing) -> Hear:
-        request, asked, commits = each.request, self._history.moment(), self._commits(each.request)
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        request = outgoing.request
+        asked, commits = self._history.moment(), self._commits(request)
 
-        def hear(response: Any, is_old: bool) -> Any:
-            self._heard(request, response, asked, commits, is_old)
+        def on_response(response: Any, is_old: bool) -> Any:
+            self._record_response(request, response, asked, commits, is_old)
             return response
 
-        return hear
+        return on_response
 
-    def _is_old(self, each: Outgoing) -> bool:
-        broker_id = broker_of_connection(each.broker_id)
+    def _is_old(self, outgoing: Outgoing) -> bool:
+        broker_id = broker_of_connection(outgoing.broker_id)
         return self._coordinators.is_deposed(broker_id, self.plan.group)
 
-    def _has_got(self, event: Assigned) -> None:
-        """Partitions were assigned. In the classic protocol, `_heard` records them from
+    def _record_assignment(self, event: Assigned) -> None:
+        """Partitions were assigned. In the classic protocol, `_record_response` records them from
         SyncGroup."""
 
-    def _has_let_go(self, partitions: Sequence[TopicPartition]) -> None:
+    def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
         """Partitions were revoked. The classic protocol has no checks that need this."""
 
     def _group_partition(self, tp: TopicPartition) -> GroupPartition:
@@ -308,7 +309,7 @@ class GroupMember(Application[GroupConsumerCore]):
             for tp in [TopicPartition(topic.name, partition.partition_index)]
         }
 
-    def _heard(
+    def _record_response(
         self,
         request: Any,
         response: Any,
@@ -359,10 +360,10 @@ def record_commits(
 def record_reads(
     history: GroupHistory, group: str, who: str, response: of.OffsetFetchResponse, asked: int
 ) -> None:
-    for answer in response.groups:
-        if answer.error_code:
+    for result in response.groups:
+        if result.error_code:
             continue
-        for topic in answer.topics:
+        for topic in result.topics:
             for partition in topic.partitions:
                 if partition.error_code == ErrorCode.NONE:
                     tp = TopicPartition(topic.name, partition.partition_index)
@@ -371,9 +372,10 @@ def record_reads(
 
 def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
     """Ask any broker for the id of a group's coordinator. Returns None when that fails."""
-    found = yield Call(client.some_broker(), fc.FindCoordinatorRequest(coordinator_keys=[group]), 4)
-    is_failed = found is None or found.coordinators[0].error_code
-    return None if is_failed else int(found.coordinators[0].node_id)
+    request = fc.FindCoordinatorRequest(coordinator_keys=[group])
+    response = yield Call(client.some_broker(), request, 4)
+    is_failed = response is None or response.coordinators[0].error_code
+    return None if is_failed else int(response.coordinators[0].node_id)
 
 
 class GroupLoad:
@@ -434,14 +436,14 @@ class GroupLoad:
         """Fetch the committed offsets of all groups again and again, and repeat old commits."""
         while not client.is_stopped:
             for group in self.groups:
-                yield from self._ask(client, group)
+                yield from self._fetch_offsets(client, group)
                 yield from self._repeat_commit(client, group)
             yield Sleep(client.random.randint(20, 300))
 
     def audit(self, client: SimClient) -> Task:
         """Fetch the committed offsets at the end of the simulation, until there is a reply."""
         for group in self.groups:
-            while not (yield from self._ask(client, group)):
+            while not (yield from self._fetch_offsets(client, group)):
                 yield Sleep(RETRY_BACKOFF_MS)
 
     def _repeat_commit(self, client: SimClient, group: str) -> Generator[Step, Any, None]:
@@ -450,9 +452,9 @@ class GroupLoad:
         history = client.history.groups
         old = []
         for place, commits in sorted(history.commits.items()):
-            known = [each for each in commits if each.acknowledged is not None]
-            if place[0] == group and known:
-                newest = max(known, key=lambda each: each.generation)
+            acknowledged = [each for each in commits if each.acknowledged is not None]
+            if place[0] == group and acknowledged:
+                newest = max(acknowledged, key=lambda each: each.generation)
                 old += [
                     (place[1], each)
                     for each in commits
@@ -476,7 +478,7 @@ class GroupLoad:
         if response is not None:
             record_commits(history, response, {tp: commit})
 
-    def _ask(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
+    def _fetch_offsets(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
         """Fetch the committed offsets of a group. Returns whether that succeeded."""
         coordinator = yield from find_coordinator(client, group)
         if coordinator is None:

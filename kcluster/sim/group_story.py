@@ -84,7 +84,7 @@ class GroupStory:
 
     # --- finding the coordinator ----------------------------------------------------------
 
-    def _ask(
+    def _request(
         self, client: SimClient, group: str, request: Message, version: int
     ) -> Generator[Step, Any, Any]:
         """Send a request to the group coordinator until there is a reply, and return it."""
@@ -117,7 +117,7 @@ class GroupStory:
                     protocol_type="consumer",
                     protocols=[JoinGroupRequestProtocol(name=each) for each in protocols],
                 )
-                response = yield from self._ask(member.client, group, request, 9)
+                response = yield from self._request(member.client, group, request, 9)
                 if response.error_code != ErrorCode.MEMBER_ID_REQUIRED:
                     break
                 member.id = response.member_id
@@ -153,7 +153,7 @@ class GroupStory:
         )
 
         def task() -> Task:
-            response = yield from self._ask(member.client, group, request, 5)
+            response = yield from self._request(member.client, group, request, 5)
             if response.error_code:
                 self.tell(f"{name}: {ErrorCode(response.error_code).name}")
             else:
@@ -170,13 +170,14 @@ class GroupStory:
             member_id=member.id,
             group_instance_id=member.instance,
         )
-        self._say(name, group, request, 4)
+        self._request_and_tell(name, group, request, 4)
 
     def do_leave(self, words: list[str]) -> None:
         group, name = words
         member = self._member(name)
         identity = MemberIdentity(member_id=member.id, group_instance_id=member.instance)
-        self._say(name, group, LeaveGroupRequest(group_id=group, members=[identity]), 5)
+        request = LeaveGroupRequest(group_id=group, members=[identity])
+        self._request_and_tell(name, group, request, 5)
 
     # --- offsets --------------------------------------------------------------------------
 
@@ -194,7 +195,7 @@ class GroupStory:
             request.generation_id_or_member_epoch = member.generation
             request.member_id = member.id
             request.group_instance_id = member.instance
-        self._say(name, group, request, 9)
+        self._request_and_tell(name, group, request, 9)
 
     def do_offset(self, words: list[str]) -> None:
         group, place = words
@@ -204,16 +205,17 @@ class GroupStory:
         wanted = OffsetFetchRequestGroup(group_id=group, topics=[topic])
 
         def task() -> Task:
-            response = yield from self._ask(client, group, OffsetFetchRequest(groups=[wanted]), 9)
+            request = OffsetFetchRequest(groups=[wanted])
+            response = yield from self._request(client, group, request, 9)
             [partition] = response.groups[0].topics[0].partitions
             offset = partition.committed_offset
             self.tell(f"{group} {place}: {offset if offset >= 0 else 'nothing committed'}")
 
         self.finish(client, task(), "the coordinator has answered with the offset")
 
-    def _say(self, name: str, group: str, request: Message, version: int) -> None:
+    def _request_and_tell(self, name: str, group: str, request: Message, version: int) -> None:
         def task() -> Task:
-            response = yield from self._ask(client, group, request, version)
+            response = yield from self._request(client, group, request, version)
             error = error_of(response)
             self.tell(f"{name}: {ErrorCode(error).name if error else 'ok'}")
 

@@ -13,7 +13,7 @@ from kcluster.errors import ErrorCode
 from kcluster.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import FAILED, STOPPED, Process
-from kcluster.sim.watch import Watch, answers_of
+from kcluster.sim.watch import Watch, partition_responses
 from kcluster.wire import bus
 from kcluster.wire.message import Message
 from kcluster.wire.messages.fetch import FetchRequest, FetchTopic, PartitionData
@@ -225,46 +225,46 @@ class RareStates:
 
     # --- clients --------------------------------------------------------------------------
 
-    def answered(self, broker: int, request: Message, response: Any) -> None:
+    def count_response(self, broker: int, request: Message, response: Any) -> None:
         """Count what a reply of a broker shows."""
         if getattr(response, "throttle_time_ms", 0):
             self.reached["client throttled"] += 1
             is_empty = isinstance(request, FetchRequest) and not response.responses
             self.reached["fetch withheld"] += is_empty
         if isinstance(request, ProduceRequest):
-            for tp, _, records, answer in answers_of(request, response):
-                self._produced(broker, tp, records, answer)
+            for tp, _, records, result in partition_responses(request, response):
+                self._produced(broker, tp, records, result)
         elif isinstance(request, FetchRequest):
-            for asked, answer in zip(request.topics, response.responses, strict=False):
-                self._count_error(answer.partitions[0].error_code)
-                self._read(broker, asked, answer.partitions[0])
+            for asked, result in zip(request.topics, response.responses, strict=False):
+                self._count_error(result.partitions[0].error_code)
+                self._read(broker, asked, result.partitions[0])
         elif isinstance(request, ListOffsetsRequest):
             self._count_error(response.topics[0].partitions[0].error_code)
 
-    def _read(self, broker: int, wanted: FetchTopic, answer: PartitionData) -> None:
-        self.reached["sent to a follower"] += answer.preferred_read_replica >= 0
+    def _read(self, broker: int, wanted: FetchTopic, response: PartitionData) -> None:
+        self.reached["sent to a follower"] += response.preferred_read_replica >= 0
         core: Any = self._cluster.processes[broker].core
         name = wanted.topic or core.image.topic_names.get(wanted.topic_id, "")
         replica = core.replicas.get(TopicPartition(name, wanted.partitions[0].partition))
         if replica is not None and replica.follower is not None:
-            self.reached["read from a follower"] += bool(answer.records)
-            self.reached["sent back"] += answer.error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+            self.reached["read from a follower"] += bool(response.records)
+            self.reached["sent back"] += response.error_code == ErrorCode.OFFSET_NOT_AVAILABLE
 
     def _count_error(self, error: int) -> None:
         if name := _ERRORS.get(error):
             self.reached[name] += 1
 
-    def _produced(self, broker: int, tp: TopicPartition, records: Any, answer: Any) -> None:
-        self._count_error(answer.error_code)
+    def _produced(self, broker: int, tp: TopicPartition, records: Any, response: Any) -> None:
+        self._count_error(response.error_code)
         if records is None:
             return
         header = read_header(memoryview(records))
         if header.producer_id < 0:
             return
         key = tp, header.producer_id, header.producer_epoch, header.base_sequence
-        if answer.error_code == ErrorCode.REQUEST_TIMED_OUT:
+        if response.error_code == ErrorCode.REQUEST_TIMED_OUT:
             self._unsure.add(key)
-        elif answer.error_code == ErrorCode.NONE and (
-            key in self._unsure or self._watch.is_of_earlier_epoch(broker, tp, answer.base_offset)
+        elif response.error_code == ErrorCode.NONE and (
+            key in self._unsure or self._watch.is_of_earlier_epoch(broker, tp, response.base_offset)
         ):
             self.reached["duplicate answered"] += 1

@@ -112,15 +112,15 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, Outcome]:
     outcomes = {}
     if lines:
         try:
-            found = msgspec.json.decode(lines[0], type=Header)
+            stored = msgspec.json.decode(lines[0], type=Header)
             for line in lines[1:]:
                 outcome = msgspec.json.decode(line, type=Outcome)
                 outcomes[outcome.seed] = outcome
         except msgspec.DecodeError as error:
             raise InvalidInput(f"{path} holds no results", str(error), "another file") from error
-        if found != wanted:
+        if stored != wanted:
             raise InvalidInput(
-                f"{path} holds results of another run", _difference(found, wanted),
+                f"{path} holds results of another run", _difference(stored, wanted),
                 f"another file, or rm {shlex.quote(str(path))}",
             )  # fmt: skip
     elif data and not data.startswith(b'{"code"'):
@@ -133,11 +133,11 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, Outcome]:
     return outcomes
 
 
-def _difference(found: Header, wanted: Header) -> str:
-    if found.code != wanted.code:
+def _difference(stored: Header, wanted: Header) -> str:
+    if stored.code != wanted.code:
         return "the code has changed since"
     pairs = [
-        (name.replace("_", "-"), getattr(found, name), getattr(wanted, name))
+        (name.replace("_", "-"), getattr(stored, name), getattr(wanted, name))
         for name in Header.__struct_fields__
     ]
     return ", ".join(

@@ -53,7 +53,7 @@ KINDS_OF_MESSAGES: Final = (
     "AreYouThere", "HereIAm",
 )  # fmt: skip
 BETWEEN_BROKERS: Final = ("KafkaRequest", "KafkaResponse")
-"""Transaction coordinators and leaders exchange these."""
+"""Transaction coordinators and leaders exchange these messages."""
 OF_SHARES: Final = ("ShareRequest", "ShareResponse") * 4
 """Share coordinators exchange these with other brokers. They are chosen more often than others."""
 DATA: Final = ("Push", "Diverge")
@@ -63,7 +63,7 @@ KILLED: Final = ("kill",)
 LIVING: Final = ("pause", "cut", "election")
 """Ways to replace a leader: by killing it, or while its process keeps running."""
 
-LOOK_MS: Final = 10
+POLL_MS: Final = 10
 DEPOSED_WITHIN_MS: Final = 2500
 """How long a sequence waits for a new leader: longer than a session. It continues in any case."""
 FULL_WITHIN_MS: Final = 3000
@@ -75,10 +75,10 @@ Wait = Generator[int, None, None]
 
 def _until(condition: Callable[[], bool], within_ms: int) -> Wait:
     """Wait until the condition holds, or until `within_ms` have passed."""
-    for _ in range(within_ms // LOOK_MS):
+    for _ in range(within_ms // POLL_MS):
         if condition():
             return
-        yield LOOK_MS
+        yield POLL_MS
 
 
 class RoleFaults:
@@ -102,12 +102,12 @@ class RoleFaults:
             case "preferred election":
                 self._elect()
             case _:
-                self._go(self._sequence(kind, random))
+                self._run_sequence(self._sequence(kind, random))
 
-    def _go(self, wait: Wait) -> None:
+    def _run_sequence(self, wait: Wait) -> None:
         delay_ms = next(wait, None)
         if delay_ms is not None:
-            self._later(delay_ms, lambda: self._go(wait))
+            self._later(delay_ms, lambda: self._run_sequence(wait))
 
     def _sequence(self, kind: str, random: Random) -> Wait:
         tp = self._some_partition(random)

@@ -30,7 +30,7 @@ from kcluster.sim.worker import READY
 SELF_LIMIT = 2
 """A worker ends itself after `limit_s` times this much CPU time, in case its starter does not."""
 START_S = 120.0
-LAST_WORDS_S = 2.0
+TRACEBACK_S = 2.0
 READ_BYTES = 1 << 16
 
 
@@ -85,7 +85,7 @@ class Workers:
                     if worker.is_over:
                         selector.unregister(worker.fd)
                         self._workers.remove(worker)
-                        outcome = worker.last_words()
+                        outcome = worker.outcome_of_exit()
                     elif outcome is not None:
                         worker.next(waiting)
                     if trial is not None and outcome is not None:
@@ -152,12 +152,12 @@ class _Worker:
             return None
         return msgspec.json.decode(line, type=Outcome)
 
-    def last_words(self) -> Outcome | None:
+    def outcome_of_exit(self) -> Outcome | None:
         """The outcome of the trial of a worker that has ended by itself; None without a trial."""
         trial = self.trial
         code = self._process.wait()
         how = f"was ended by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
-        said = self._said()
+        said = self._error_output()
         self.kill()
         if not self.is_ready:
             raise WorkerFailed(f"a worker {how} while it started\n{said}".rstrip())
@@ -173,8 +173,8 @@ class _Worker:
             raise WorkerFailed(f"a worker did not start within {START_S:.0f} s")
         with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
             self._process.send_signal(signal.SIGUSR1)
-            self._process.wait(LAST_WORDS_S)
-        said = self._said()
+            self._process.wait(TRACEBACK_S)
+        said = self._error_output()
         self.kill()
         message = f"not done within {limit_s:g} s; traceback of the worker:\n{said}".rstrip()
         return Outcome(self.trial.seed, failure=Failure([HUNG], message))
@@ -188,6 +188,6 @@ class _Worker:
             with contextlib.suppress(OSError):
                 pipe.close()
 
-    def _said(self) -> str:
+    def _error_output(self) -> str:
         self._errors.seek(max(0, self._errors.seek(0, os.SEEK_END) - MESSAGE_MAX))
         return self._errors.read().decode("utf-8", "replace").strip()

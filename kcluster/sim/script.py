@@ -216,7 +216,7 @@ class Script:
 
     # --- clients --------------------------------------------------------------------------
 
-    def _told(self, change: Task) -> Task:
+    def _tell_error(self, change: Task) -> Task:
         """Carry out a change, and add its error to the output."""
         code = yield from change
         if code != ErrorCode.NONE:
@@ -242,13 +242,14 @@ class Script:
         creation = create_topic(
             client, plain[0], partitions, replicas, configs=configs, assignments=assignments
         )
-        self._finish(client, self._told(creation), "the topic is created")
+        self._finish(client, self._tell_error(creation), "the topic is created")
         if "retention.ms" in configs:
             self._watch.deletions.may_age(plain[0], int(configs["retention.ms"]))
 
     def do_delete(self, words: list[str]) -> None:
         client = self._new_client()
-        self._finish(client, self._told(delete_topic(client, words[0])), "the topic is deleted")
+        deletion = delete_topic(client, words[0])
+        self._finish(client, self._tell_error(deletion), "the topic is deleted")
 
     def do_reassign(self, words: list[str]) -> None:
         replicas = None if words[1] == "cancel" else [int(id) for id in words[1].split(",")]
@@ -343,11 +344,11 @@ class Script:
         def task() -> Task:
             request = fe.OffsetForLeaderEpochRequest(topics=[topic])
             response = yield Call(int(words[2]), request, 4)
-            answer = response.topics[0].partitions[0]
-            name = ErrorCode(answer.error_code).name
-            is_found = answer.error_code == ErrorCode.NONE
+            result = response.topics[0].partitions[0]
+            name = ErrorCode(result.error_code).name
+            is_found = result.error_code == ErrorCode.NONE
             self.tell(
-                f"epoch {answer.leader_epoch} ends at {answer.end_offset}" if is_found else name
+                f"epoch {result.leader_epoch} ends at {result.end_offset}" if is_found else name
             )
 
         self._finish(client, task(), "a broker has answered where the epoch ends")
@@ -438,13 +439,13 @@ class Script:
 
 def _fetched(response: Any) -> str:
     """The records of a reply, or its error with the leader that it names (KIP-951)."""
-    answer = response.responses[0].partitions[0]
-    if answer.error_code == ErrorCode.NONE:
-        data = memoryview(bytes(answer.records or b""))
+    result = response.responses[0].partitions[0]
+    if result.error_code == ErrorCode.NONE:
+        data = memoryview(bytes(result.records or b""))
         got = [r for at, header in batches(data) for r in read_records(data[at : at + header.size])]
         return " ".join(f"{r.offset}:{bytes(r.value or b'').decode()}" for r in got) or "nothing"
-    error = ErrorCode(answer.error_code).name
-    leader = answer.current_leader
+    error = ErrorCode(result.error_code).name
+    leader = result.current_leader
     if leader is None or leader.leader_id < 0:
         return error
     where = {node.node_id: f"{node.host}:{node.port}" for node in response.node_endpoints}

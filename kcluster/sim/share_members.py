@@ -105,7 +105,7 @@ class ShareMember(Application[ShareConsumerCore]):
             case "close":
                 self._taken.clear()
                 self.core.close(self._now_ms)
-                self._go_on()
+                self._advance()
             case "die":
                 self.die()
             case _:
@@ -125,10 +125,10 @@ class ShareMember(Application[ShareConsumerCore]):
         id = f"{self.client.name}/{self._starts}"
         self.core = ShareConsumerCore(self._exchange(), self.plan.group, self._topics, id, settings)
         self.core.join(self._now_ms)
-        self._go_on()
+        self._advance()
 
-    def _go_on(self) -> None:
-        super()._go_on()
+    def _advance(self) -> None:
+        super()._advance()
         if self.core is not None and (self.core.is_closed or self.core.problem is not None):
             self.die()
 

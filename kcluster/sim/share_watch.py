@@ -2,8 +2,8 @@
 
 It also checks SHR-10. A broker reacts to each *cause* at once, such as new records or the end of a
 lock. So a fetch that gets records or an error only after its whole waiting time, and not directly
-after a cause, was not woken. The share coordinator's answer is a cause, unless the broker has asked
-only because the waiting time of a fetch was over.
+after a cause, was not woken. The share coordinator's response is a cause, unless the broker has
+asked only because the waiting time of a fetch was over.
 """
 
 from __future__ import annotations
@@ -51,18 +51,19 @@ class _Broker:
     """One incarnation of a broker."""
 
     sessions: dict[str, Session] = field(default_factory=dict)
-    """By member id."""
+    """The share sessions, by member id."""
     causes: set[int] = field(default_factory=set)
-    """The times at which a waiting fetch may have got something to answer."""
+    """The times at which a waiting fetch may have got something to return."""
     stamp: object = None
     paused_us: int = 0
     has_stood_still: bool = False
     commands: list[int] = field(default_factory=list)
     """The correlation ids of the present turn's requests to share coordinators."""
     uncaused: set[int] = field(default_factory=set)
-    """Those of all requests that were sent only because a fetch had waited for its whole time."""
+    """The correlation ids of all requests that were sent only because a fetch had waited for its
+    whole time."""
     failing_until_ms: dict[int | None, int] = field(default_factory=dict)
-    """Until when each unanswered request may end with a failure; under None, any other one."""
+    """Until when each open request may end with a failure; under None, any other one."""
 
     def has_cause(self, now_ms: int) -> bool:
         """Whether a cause may have come up at this time."""
@@ -91,7 +92,7 @@ class ShareClient(SimClient):
             self.watch.sending(call, (self._connections[call.broker], self._correlation))
 
     def sees_leaving(self, connection: int, frame: bytes) -> None:
-        self.watch.answered(request_of(connection, frame), frame)
+        self.watch.check_response(request_of(connection, frame), frame)
 
 
 class ShareWatch:
@@ -258,7 +259,7 @@ class ShareWatch:
             self._cluster.note(f"{member} to {process.id}: {kind.name} {key.partition} {offsets}")
             self.deliveries(key).acknowledging(session, offsets, kind)
 
-    def answered(self, which: Asked, frame: bytes) -> None:
+    def check_response(self, which: Asked, frame: bytes) -> None:
         """Check a response of the process whose turn has just ended."""
         sent, now_ms = self._sent.pop(which, None), self._cluster.now_ms
         broker = self._connections.get(which[0])
@@ -280,14 +281,14 @@ class ShareWatch:
             session.open(connection, sent.moment, next(self.moments))
         elif request.share_session_epoch < 0:
             session.end(next(self.moments), now_ms, is_certain=len(session.connections) == 1)
-        answers = {
+        responses = {
             ShareKey(request.group_id or "", topic.topic_id, each.partition_index): each
             for topic in response.responses
             for each in topic.partitions
         }
         lock_ms = self._terms[request.group_id or ""].lock_ms
         for key, offsets, kind in _acknowledgements(request):
-            error = getattr(answers[key], "acknowledge_error_code", answers[key].error_code)
+            error = getattr(responses[key], "acknowledge_error_code", responses[key].error_code)
             self.reached["acknowledged too late"] += error == ErrorCode.INVALID_RECORD_STATE
             if not error:
                 times_ms = sent.at_ms, now_ms
@@ -297,27 +298,27 @@ class ShareWatch:
                     broker.causes.add(now_ms + lock_ms)
         if not isinstance(request, ShareFetchRequest):
             return
-        for key, answer in answers.items():
-            if answer.acquired_records:
-                self._delivered(sent, key, answer)
+        for key, result in responses.items():
+            if result.acquired_records:
+                self._delivered(sent, key, result)
                 broker.causes.add(now_ms + lock_ms)
-            if (answer.acquired_records or answer.error_code) and request.max_wait_ms:
+            if (result.acquired_records or result.error_code) and request.max_wait_ms:
                 self.deliveries(key).state.require(
                     now_ms - sent.at_ms < request.max_wait_ms or broker.has_cause(now_ms),
                     "SHR-10", f"{session.member} has waited since {sent.at_ms} ms",
                 )  # fmt: skip
 
-    def _delivered(self, sent: _Sent, key: ShareKey, answer: Any) -> None:
+    def _delivered(self, sent: _Sent, key: ShareKey, response: Any) -> None:
         deliveries, process = self.deliveries(key), sent.process
         log = deliveries.state.log
         epoch = process.replica(log.tp).leader_epoch
         counts = {
             offset: each.delivery_count
-            for each in answer.acquired_records
+            for each in response.acquired_records
             for offset in range(each.first_offset, each.last_offset + 1)
         }
         self._cluster.note(f"{sent.session.member} from {process.id}: {log.tp} {counts}")
-        for batch in batches_seen(memoryview(bytes(answer.records)), log.compacted is not None):
+        for batch in batches_seen(memoryview(bytes(response.records)), log.compacted is not None):
             self._watch.ledger.consumed(log.tp, [batch], key.topic_id, None)
         deliveries.delivered(
             sent.session, counts, epoch, sent.moment, next(self.moments), self._cluster.now_ms

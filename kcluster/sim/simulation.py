@@ -133,7 +133,7 @@ class Simulation:
         cluster.network.weather = options.weather
         self.watch = Watch(cluster)
         self.rare = RareStates(cluster, self.watch)
-        self.watch.answer_hooks.append(self.rare.answered)
+        self.watch.response_hooks.append(self.rare.count_response)
         self.history = History()
         self.verdict = Verdict(cluster, self.watch, self.history)
         self.topics = topics or {TOPIC: options.partitions}

@@ -5,16 +5,16 @@ from __future__ import annotations
 import os
 import signal
 
-LOOK_S = 1.0
+POLL_S = 1.0
 
 
 def end_with_starter() -> None:
     """Check every second whether the parent process still runs, and exit when it does not."""
     starter = os.getppid()
 
-    def look(*_: object) -> None:
+    def check_parent(*_: object) -> None:
         if os.getppid() != starter:
             os._exit(1)
 
-    signal.signal(signal.SIGALRM, look)
-    signal.setitimer(signal.ITIMER_REAL, LOOK_S, LOOK_S)
+    signal.signal(signal.SIGALRM, check_parent)
+    signal.setitimer(signal.ITIMER_REAL, POLL_S, POLL_S)

@@ -24,7 +24,7 @@ MARK: Final = b"#"
 def check_numbers(history: History, partitions: Iterable[TopicPartition]) -> None:
     """Check that each number of each group was processed once. `history` has the records of
     committed transactions."""
-    found: dict[bytes, list[int]] = defaultdict(list)
+    processed: dict[bytes, list[int]] = defaultdict(list)
     is_whole = True
     for tp in partitions:
         is_whole = is_whole and tp not in history.compacted and tp not in history.deleted
@@ -32,8 +32,8 @@ def check_numbers(history: History, partitions: Iterable[TopicPartition]) -> Non
         for _, value in log:
             who, mark, number = value.partition(MARK)
             if mark:
-                found[who.partition(b"/")[0]].append(int(number))
-    for group, numbers in sorted(found.items()):
+                processed[who.partition(b"/")[0]].append(int(number))
+    for group, numbers in sorted(processed.items()):
         expected = range(max(numbers) + 1) if is_whole else sorted(set(numbers))
         require(
             sorted(numbers) == [*expected], "TXN-11", "each record is processed exactly once",

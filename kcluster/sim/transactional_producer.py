@@ -1,6 +1,6 @@
 """A simulated program that writes in transactions, with the state machine of kcluster's own client.
 
-It ends when its producer cannot go on, usually because it was fenced. Every answer of a broker is
+It ends when its producer cannot go on, usually because it was fenced. Every response of a broker is
 checked: an error needs a reason.
 """
 
@@ -23,11 +23,11 @@ from kcluster.client_core.transaction_errors import FENCED
 from kcluster.client_core.transaction_offsets import GroupMember
 from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.model import TopicPartition
-from kcluster.sim.application import Hear
+from kcluster.sim.application import OnResponse
 from kcluster.sim.clients import SimClient, Sleep, Step, Task
 from kcluster.sim.group_clients import Coordinators
 from kcluster.sim.transactional_offsets import MARK
-from kcluster.sim.writer import LOOK_MS, REQUEST_MS, Producing, errors_of
+from kcluster.sim.writer import POLL_MS, REQUEST_MS, Producing, errors_of
 from kcluster.wire.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnResponse
 from kcluster.wire.messages.add_partitions_to_txn import AddPartitionsToTxnResponse
@@ -65,7 +65,7 @@ class TransactionPlan:
     id: str
     partitions: tuple[TopicPartition, ...]
     version: int
-    """Of the protocol of transactions: 1 or 2."""
+    """The version of the protocol of transactions: 1 or 2."""
     timeout_ms: int
     """After this time, the coordinator aborts a transaction."""
     delivery_ms: int
@@ -93,7 +93,7 @@ class TransactionalProducer(Producing):
         *,
         has_rival: bool,
     ) -> None:
-        """`coordinators` has the true ones, by key type."""
+        """`coordinators` has the true coordinators, by key type."""
         super().__init__(client)
         self._may_be_late = MAY_BE_LATE[plan.version]
         self.plan = plan
@@ -101,7 +101,7 @@ class TransactionalProducer(Producing):
         """There is or was another producer with this transactional id. One of its requests may
         still be under way."""
         self.commits = 0
-        """How many transactions it has committed."""
+        """How many transactions the producer has committed."""
         self._owners = owners
         self._coordinators = coordinators
         self._began_ms = 0
@@ -150,7 +150,7 @@ class TransactionalProducer(Producing):
     def _until(self, condition: Callable[[], bool]) -> Generator[Step, Any, None]:
         """Wait until the condition holds or the producer has ended."""
         while not (condition() or self.is_over):
-            yield Sleep(LOOK_MS)
+            yield Sleep(POLL_MS)
 
     def _transact(self, core: ProducerCore) -> Generator[Step, Any, None]:
         chance, plan, transactions = self._random, self.plan, self._transactions
@@ -176,7 +176,7 @@ class TransactionalProducer(Producing):
         if plan.has_input and is_open:
             transactions.send_offsets(GroupMember(plan.id), {plan.partitions[0]: self._number + 1})
             core.flush(self._now_ms)
-            self._go_on()
+            self._advance()
             yield from self._until(lambda: transactions.has_sent_offsets)
         if self._gives_up:
             pass
@@ -194,7 +194,7 @@ class TransactionalProducer(Producing):
         else:
             transactions.abort()
         core.flush(self._now_ms)
-        self._go_on()
+        self._advance()
         yield from self._until(lambda: transactions.has_ended)
         problem = transactions.problem
         if not transactions.has_ended or UNCLEAR in str(problem):
@@ -214,14 +214,14 @@ class TransactionalProducer(Producing):
             self.commits += 1
 
     def _read_input(self) -> Generator[Step, Any, None]:
-        """Go on where the last committed transaction has ended."""
+        """Continue where the last committed transaction has ended."""
         if self.core is None:
             return
         place = self.plan.partitions[0]
         running = AdminCore(self.core.exchange).start(
             committed(self.plan.id, [place], require_stable=True), self._now_ms, FOR_EVER_MS
         )
-        self._go_on()
+        self._advance()
         yield from self._until(lambda: running.is_done)
         if running.error is not None:
             self.client.unexpected_errors.append(f"{self.client.name}: {running.error}")
@@ -236,15 +236,15 @@ class TransactionalProducer(Producing):
             self._gives_up = self._random.random() < 0.5
         return late_ms
 
-    def _is_old(self, each: Outgoing) -> bool:
-        if isinstance(each.request, ProduceRequest):
+    def _is_old(self, outgoing: Outgoing) -> bool:
+        if isinstance(outgoing.request, ProduceRequest):
             return False
-        is_of_group = isinstance(each.request, OffsetFetchRequest | TxnOffsetCommitRequest)
+        is_of_group = isinstance(outgoing.request, OffsetFetchRequest | TxnOffsetCommitRequest)
         coordinators = self._coordinators[GROUP if is_of_group else TRANSACTION]
-        return coordinators.is_deposed(each.broker_id, self.plan.id)
+        return coordinators.is_deposed(outgoing.broker_id, self.plan.id)
 
-    def _observe(self, each: Outgoing) -> Hear:
-        request: Any = each.request
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        request: Any = outgoing.request
         asked_us = self.client.cluster.scheduler.now_us
         if isinstance(request, EndTxnRequest) and request.committed:
             for sent in self._sends:
@@ -252,9 +252,9 @@ class TransactionalProducer(Producing):
         # A leader may still ask the previous coordinator, which does not know this transaction.
         is_unsure = isinstance(request, ProduceRequest) and not self._coordinators[
             TRANSACTION
-        ].is_known_to(each.broker_id, self.plan.id)
+        ].is_known_to(outgoing.broker_id, self.plan.id)
 
-        def hear(response: Any, is_old: bool) -> Any:
+        def on_response(response: Any, is_old: bool) -> Any:
             match response:
                 case OffsetFetchResponse() if is_old:
                     # As in Kafka, it does not know the latest offsets.
@@ -276,7 +276,7 @@ class TransactionalProducer(Producing):
                     )
             return response
 
-        return hear
+        return on_response
 
     def _given(self, response: InitProducerIdResponse | EndTxnResponse) -> None:
         """The response has the producer id and epoch for the next transaction."""
@@ -297,7 +297,7 @@ class TransactionalProducer(Producing):
 
 
 def codes_of(response: Any) -> set[ErrorCode]:
-    """The errors in an answer of a transaction coordinator, a group coordinator or a leader."""
+    """The errors in a response of a transaction coordinator, a group coordinator or a leader."""
     match response:
         case ProduceResponse():
             return errors_of(response)

@@ -52,10 +52,10 @@ class TransactionLoad:
         ]
         self.owners = Owners()
         self._coordinators: dict[int, Coordinators] = {}
-        """The true ones, by key type."""
+        """The true coordinators, by key type."""
         self._starts = 0
         self._latest: dict[str, TransactionalProducer] = {}
-        """By transactional id."""
+        """The newest producer of each transactional id."""
         self._expiration_ms = choice.choice(["4000", "604800000"])
         self._last_epoch = choice.choice([3, 10, transaction.LAST_EPOCH])
         self.plans = [

@@ -251,10 +251,10 @@ def find_mutant(name: str) -> Mutant:
     """Find a mutant by its name, or by a part of it that is unique. Raises UsageError otherwise."""
     if name in ALL_MUTANTS:
         return ALL_MUTANTS[name]
-    found = [each for each in ALL_MUTANTS if name.lower() in each.lower()]
-    if len(found) == 1:
-        return ALL_MUTANTS[found[0]]
-    what = f"{len(found)} mutants have {name!r} in their name" if found else f"no mutant {name!r}"
+    names = [each for each in ALL_MUTANTS if name.lower() in each.lower()]
+    if len(names) == 1:
+        return ALL_MUTANTS[names[0]]
+    what = f"{len(names)} mutants have {name!r} in their name" if names else f"no mutant {name!r}"
     raise InvalidInput(
-        what, f"there are {', '.join(found or ALL_MUTANTS)}", "kcluster sim --mutant list"
+        what, f"there are {', '.join(names or ALL_MUTANTS)}", "kcluster sim --mutant list"
     )

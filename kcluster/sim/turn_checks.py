@@ -1,4 +1,4 @@
-"""Checks of what a process does in a turn, from the events it received and what it answers. They
+"""Checks of what a process does in a turn, from the events that it receives and its responses. They
 complete the checks of replicas in `watch`, and only read the state of the simulated processes.
 
     received      INV-10: messages of ended incarnations are ignored
@@ -7,7 +7,8 @@ complete the checks of replicas in `watch`, and only read the state of the simul
     replica       INV-15: a log whose append has failed; INV-8: the epoch of a leader; INV-10:
                   proposed members of an ISR; INV-18: what a leader counts as durable
     controller    INV-9, INV-10, INV-11, REP-7, REP-8, REP-10: granted ISRs, registrations, topics
-    answered      REP-9, REP-10, REP-11: replies to clients
+    check_response
+                  REP-9, REP-10, REP-11: replies to clients
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ class TurnChecks:
         self._dead: dict[int, dict[int, int]] = {}
         """The incarnations that each broker knew to have ended, at the end of its last turn."""
         self._dead_before: dict[int, int] = {}
-        """The ended incarnations that the current broker knew when it began to answer."""
+        """The ended incarnations that the current broker knew when it began to respond."""
         self._made: dict[int, set[Asked]] = {}
         """The replies that each broker had ready at the end of its last turn, and could not send
         yet because earlier requests were still open."""
@@ -232,11 +233,11 @@ class TurnChecks:
                 elections.registered(id, _sound(message), after)
         if len(events) == 1 and isinstance(events[0], Received):
             # The event was the only one in its turn, so it caused all changes.
-            self._asked(core, events[0], before, after)
+            self._check_request(core, events[0], before, after)
         alive = frozenset(broker.id for broker in image.alive())
         elections.alive(image.topics, alive, self._cluster.now_ms)
 
-    def _asked(self, core: Any, event: Received, before: States, after: States) -> None:
+    def _check_request(self, core: Any, event: Received, before: States, after: States) -> None:
         message = event.message
         if isinstance(message, bus.AlterPartition):
             epochs = {id: broker.broker_epoch for id, broker in core.image.brokers.items()}
@@ -264,19 +265,19 @@ class TurnChecks:
 
     # --- clients --------------------------------------------------------------------------
 
-    def answered(self, broker: int, request: Message, response: Any, which: Asked) -> None:
+    def check_response(self, broker: int, request: Message, response: Any, which: Asked) -> None:
         """Check a reply that `broker` sends, in the turn that was checked last."""
         if isinstance(request, FetchRequest) and response.responses:
             wanted = request.topics[0].partitions[0]
-            answer = response.responses[0].partitions[0]
-            is_answer = answer.error_code == ErrorCode.NONE
+            result = response.responses[0].partitions[0]
+            is_success = result.error_code == ErrorCode.NONE
             is_committed = request.isolation_level == READ_COMMITTED
-            end = answer.last_stable_offset if is_committed else answer.high_watermark
+            end = result.last_stable_offset if is_committed else result.high_watermark
             tp = TopicPartition(request.topics[0].topic, wanted.partition)
             require(
-                not is_answer
-                or bool(answer.records)
-                or answer.preferred_read_replica >= 0
+                not is_success
+                or bool(result.records)
+                or result.preferred_read_replica >= 0
                 or end <= wanted.fetch_offset
                 or self._lies_in_a_batch(broker, tp, wanted.fetch_offset, end),
                 "REP-11", "a fetch returns at least one whole batch",
@@ -340,7 +341,7 @@ def first_registrations(events: Sequence[Event]) -> dict[int, bus.Register]:
 
 
 def known_dead(known: Mapping[int, int], events: Sequence[Event]) -> dict[int, int]:
-    """The newest ended incarnation of each process, as a broker knows it when it answers the first
+    """The newest ended incarnation of each process, as a broker knows it when it handles the first
     request of a turn. `known` is what it knew before the turn. Later notices do not count."""
     dead = dict(known)
     for event in events:

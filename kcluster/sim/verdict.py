@@ -84,15 +84,15 @@ class Verdict:
     def read_damaged(self) -> bool:
         """Read all records of brokers with damaged files, as clients might do. Returns whether a
         broker found damage that it did not know yet."""
-        found = False
+        has_found = False
         for core in self._damaged().values():
             for replica in core.replicas.values():
                 try:
                     scan(replica.log)
                 except CorruptLogError as error:
                     core.unsettled.damaged(replica, error)
-                    found = True
-        return found
+                    has_found = True
+        return has_found
 
     def restart_damaged(self) -> None:
         """Restart brokers with offline replicas, as `kcluster status` recommends. A broker repairs

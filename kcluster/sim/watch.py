@@ -38,7 +38,7 @@ from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest
 from kcluster.wire.records import Record, batches, read_header, read_records
 
-COMPACTIONS_A_LOOK = 4
+COMPACTIONS_PER_CHECK = 4
 """A compacted log is compared again after this many compactions. A record that one of them has lost
 is still missing then."""
 
@@ -59,7 +59,7 @@ class Watch:
         self.keyed_topics: set[str] = set()
         """Topics that may be compacted later, so their records are compared one by one from the
         start."""
-        self.answer_hooks: list[Callable[[int, Message, Any], None]] = []
+        self.response_hooks: list[Callable[[int, Message, Any], None]] = []
         """Called with (broker, request, response) for every reply that a broker sends."""
         self._replicas: dict[tuple[int, TopicPartition], ReplicaSeen] = {}
         self._stamps: dict[int, dict[Any, object]] = {}
@@ -73,8 +73,8 @@ class Watch:
         self._at = 0
         """The process whose turn is being checked."""
         self._unsure: dict[int, int] = {}
-        """By process, the turn in which it got `StoodStill`, until the controller has answered that
-        it is still a member."""
+        """By process, the turn in which it got `StoodStill`, until the controller has responded
+        that it is still a member."""
         cluster.watchers.append(self._turned)
         cluster.ended_hooks.append(self._ended)
 
@@ -97,12 +97,12 @@ class Watch:
             ):
                 del self._unsure[process.id]
         if process.id == COORDINATOR:
-            self._look_at_controller(process, events)
+            self._check_controller(process, events)
         else:
             self._turn_checks.broker(process, process.core, events)
-            self._look_at_broker(process)
+            self._check_broker(process)
             if any(isinstance(event, RetentionDue) and not event.rest for event in events):
-                self._look_at_disk(process, process.core)
+                self._check_disk(process, process.core)
 
     def _ended(self, process: Process, reason: str) -> None:
         self.ledger.running.pop(process.id, None)
@@ -113,7 +113,7 @@ class Watch:
         for replica in self._stamps.pop(process.id, ()):
             self._replicas.pop((process.id, replica.tp), None)
 
-    def _look_at_broker(self, process: Process) -> None:
+    def _check_broker(self, process: Process) -> None:
         core: Any = process.core
         self.ledger.running[process.id] = process.incarnation
         if process.was_damaged:
@@ -147,19 +147,19 @@ class Watch:
                     # see a log start offset before it is on disk.
                     start = replica.log.log_start_offset
                     last = replace(before, log_start_offset=start, size_bytes=ANY_SIZE)
-                    self._look_at_start(process, last)
+                    self._check_log_start(process, last)
                 continue
             if self._replicas.get(key) != seen:
                 self._replicas[key] = seen
                 self._turn_checks.replica(process, replica)
                 self.ledger.replica(seen, reader(replica.log, seen))
             # Check this even when only the replica's membership in the ISR has changed.
-            self._look_at_start(process, seen)
+            self._check_log_start(process, seen)
         if len(stamps) > len(core.replicas):
             self._forget_gone(id, core, stamps)
-        self._look_at_image(process, core.image)
+        self._check_image(process, core.image)
 
-    def _look_at_disk(self, process: Process, core: Any) -> None:
+    def _check_disk(self, process: Process, core: Any) -> None:
         """Check the segments on disk after a broker has started a retention check."""
         if not core.has_image or core.known.is_closing or process.died_in_turn:
             return
@@ -188,7 +188,7 @@ class Watch:
         clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
         return max(clocks, key=lambda clock: clock.ahead_ms)
 
-    def _look_at_start(self, process: Process, seen: ReplicaSeen) -> None:
+    def _check_log_start(self, process: Process, seen: ReplicaSeen) -> None:
         truth = self.ledger.partition(seen.topic_id, seen.tp)
         state = truth.state
         self.deletions.start_moved(
@@ -198,14 +198,14 @@ class Watch:
             clock=self._newest_clock(),
         )  # fmt: skip
 
-    def _look_at_image(self, process: Process, image: ClusterImage) -> None:
+    def _check_image(self, process: Process, image: ClusterImage) -> None:
         if self._images.get(process.id) == image.next_offset:
             return
         self._images[process.id] = image.next_offset
         digest = zlib.crc32(r.encode_all(image.records()))
         self.ledger.image(f"process {process.id}", image.next_offset, digest)
 
-    def _look_at_controller(self, process: Process, events: list[Event]) -> None:
+    def _check_controller(self, process: Process, events: list[Event]) -> None:
         core: Any = process.core
         image: ClusterImage = core.image
         self._topic_ids = image.topic_names
@@ -215,7 +215,7 @@ class Watch:
             self._alive = frozenset()
             self.ledger.controller_restarted()
         if core.log.committed_offset:
-            self._look_at_image(process, core.log.image)
+            self._check_image(process, core.log.image)
         alive = frozenset(broker.id for broker in image.alive())
         # A broker may join an ISR and be fenced later in the same turn. It keeps its place in the
         # ISR while the cluster starts.
@@ -275,34 +275,34 @@ class Watch:
 
     def _leaving(self, request: Message, response: Any, which: Asked) -> None:
         """Check a reply of the process whose turn has just ended."""
-        self._turn_checks.answered(self._at, request, response, which)
-        for hook in self.answer_hooks:
+        self._turn_checks.check_response(self._at, request, response, which)
+        for hook in self.response_hooks:
             hook(self._at, request, response)
         if isinstance(request, ProduceRequest):
-            for tp, id, records, answer in answers_of(request, response):
-                if answer.error_code != ErrorCode.NONE or records is None:
+            for tp, id, records, result in partition_responses(request, response):
+                if result.error_code != ErrorCode.NONE or records is None:
                     continue
-                self._sure(which)
-                if request.acks == -1 and answer.base_offset >= 0:
+                self._check_membership(which)
+                if request.acks == -1 and result.base_offset >= 0:
                     count = sum(header.record_count for _, header in batches(memoryview(records)))
-                    self.ledger.acknowledged(tp, answer.base_offset, count, self._topic_id(tp, id))
+                    self.ledger.acknowledged(tp, result.base_offset, count, self._topic_id(tp, id))
         elif isinstance(request, FetchRequest) and response.responses:
             wanted = request.topics[0]
             tp = TopicPartition(wanted.topic, wanted.partitions[0].partition)
-            answer = response.responses[0].partitions[0]
-            if answer.error_code == ErrorCode.NONE and answer.records:
-                self._sure(which)
+            result = response.responses[0].partitions[0]
+            if result.error_code == ErrorCode.NONE and result.records:
+                self._check_membership(which)
                 is_committed = request.isolation_level == READ_COMMITTED
                 topic_id = self._topic_id(tp, wanted.topic_id)
                 truth = self.ledger.named(tp, topic_id)
                 has_keys = truth is not None and truth.compacted is not None
-                seen = list(batches_seen(memoryview(bytes(answer.records)), has_keys))
+                seen = list(batches_seen(memoryview(bytes(result.records)), has_keys))
                 self.ledger.consumed(
-                    tp, seen, topic_id, aborted_of(answer) if is_committed else None
+                    tp, seen, topic_id, aborted_of(result) if is_committed else None
                 )
 
-    def _sure(self, which: Asked) -> None:
-        """Check INV-19 for a successful reply. Requests from before the gap may be answered at
+    def _check_membership(self, which: Asked) -> None:
+        """Check INV-19 for a successful reply. Requests from before the gap may get a response at
         once: the reply was true while the request was under way."""
         is_new = which in self.cluster.processes[self._at].asked_since_gap
         require(
@@ -312,15 +312,15 @@ class Watch:
         )  # fmt: skip
 
 
-def answers_of(
+def partition_responses(
     request: ProduceRequest, response: Any
 ) -> Iterator[tuple[TopicPartition, TopicId, Any, PartitionProduceResponse]]:
-    """Yield each partition of a Produce request, with its topic id, records and answer."""
-    for topic, answered in zip(request.topic_data, response.responses, strict=True):
-        parts = zip(topic.partition_data, answered.partition_responses, strict=True)
-        for data, answer in parts:
+    """Yield each partition of a Produce request, with its topic id, records and response."""
+    for topic, topic_response in zip(request.topic_data, response.responses, strict=True):
+        parts = zip(topic.partition_data, topic_response.partition_responses, strict=True)
+        for data, result in parts:
             tp = TopicPartition(topic.name, data.index)
-            yield tp, topic.topic_id, data.records, answer
+            yield tp, topic.topic_id, data.records, result
 
 
 def stamp_of(replica: Any) -> object:
@@ -365,7 +365,7 @@ def replica_seen(
         maximal_isr=frozenset(leader.maximal_isr) if leader is not None else frozenset(),
         min_isr=min(log.config.min_insync_replicas, len(replica.state.replicas)),
         is_compacted=is_keyed or log.config.is_compacted,
-        compactions=log.compactions // COMPACTIONS_A_LOOK,
+        compactions=log.compactions // COMPACTIONS_PER_CHECK,
         size_bytes=log.size_bytes,
         flushed_end=log.flushed_end,
         partition_epoch=leader.partition_epoch if leader is not None else -1,

@@ -12,14 +12,14 @@ from kcluster.client_core.exchange import ASK_AGAIN, Outgoing
 from kcluster.client_core.producer import Delivery, Failed, ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
 from kcluster.model import TopicPartition
-from kcluster.sim.application import Application, Hear
+from kcluster.sim.application import Application, OnResponse
 from kcluster.sim.clients import TOMBSTONES, SimClient, Sleep, Task
 from kcluster.sim.world import WALL_START_MS
 from kcluster.wire.message import Message
 from kcluster.wire.messages.produce import ProduceRequest, ProduceResponse
 
-LOOK_MS = 2
-"""How often a program looks whether the state machine has done what it waits for."""
+POLL_MS = 2
+"""How often a program checks whether the state machine has done what it waits for."""
 REQUEST_MS = 1_500
 """How long a leader waits for the other replicas."""
 LATE = 0.1
@@ -106,9 +106,9 @@ class Writer(Producing):
             self._tick()
             yield Sleep(chance.randint(*self._pause_ms))
         core.flush(self._now_ms)
-        self._go_on()
+        self._advance()
         while not core.is_idle:
-            yield Sleep(LOOK_MS)
+            yield Sleep(POLL_MS)
         self.core = None
 
     def _delivered(self, sent: Sent, delivery: Delivery) -> None:
@@ -119,21 +119,21 @@ class Writer(Producing):
         else:
             sent.error = error.code.name
 
-    def _observe(self, each: Outgoing) -> Hear:
-        def hear(response: Any, is_old: bool) -> Any:
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        def on_response(response: Any, is_old: bool) -> Any:
             if isinstance(response, ProduceResponse):
                 # The client recovers from OUT_OF_ORDER_SEQUENCE_NUMBER, which must not happen here.
                 for code in errors_of(response) - ASK_AGAIN - {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}:
                     self.client.unexpected_errors.append(f"{self.client.name} got {code.name}")
             return response
 
-        return hear
+        return on_response
 
     def _work(self, core: ProducerCore) -> None:
         super()._work(core)
-        for each in core.events:
-            if isinstance(each, Failed) and each.code != ErrorCode.REQUEST_TIMED_OUT:
-                self.client.unexpected_errors.append(f"{self.client.name}: {each}")
+        for event in core.events:
+            if isinstance(event, Failed) and event.code != ErrorCode.REQUEST_TIMED_OUT:
+                self.client.unexpected_errors.append(f"{self.client.name}: {event}")
         core.events.clear()
 
 

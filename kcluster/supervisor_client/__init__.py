@@ -7,7 +7,7 @@ process_commands kill, pause, start and stop, as users know them
 requests         Kafka's requests to a broker, over ZeroMQ
 cleanup          has the brokers delete old segments and compact logs at once
 listeners        the addresses on which brokers accept Kafka clients
-mechanisms       how Kafka clients sign in
+mechanisms       how Kafka clients authenticate
 wording          names the options of a start in errors, for `up`, `run` and `Cluster`
 client_settings  what clients of other libraries need to connect as a user
 passwords        the files with the passwords of a cluster's users

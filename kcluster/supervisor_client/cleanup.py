@@ -24,11 +24,11 @@ class CleanedPartition(msgspec.Struct):
 
     tp: TopicPartition
     log_start_offset: int = -1
-    """The first offset that is left; -1 when no leader has answered."""
+    """The first offset that is left; -1 when no leader has responded."""
     segments: int = 0
     """How many segments its leader has deleted."""
     size_bytes: int = 0
-    """Their size."""
+    """The size of the deleted segments."""
     compacted: tuple[int, int] | None = None
     """The number of records before and after a compaction; None without one."""
     why: str = "it has no leader, which decides what is deleted"
@@ -49,7 +49,7 @@ class CleanedPartition(msgspec.Struct):
 
 class Cleanup(msgspec.Struct, frozen=True):
     partitions: list[CleanedPartition]
-    """Sorted by name."""
+    """The partitions that were examined, sorted by name."""
     unfinished: list[int]
     """The ids of brokers that were not done in time."""
 
@@ -59,41 +59,41 @@ def clean_up(
 ) -> Cleanup:
     """Delete old segments of these topics, and compact their logs, if they are due. Without
     `topics`, do so for all topics except the internal ones. Returns when all running brokers have
-    done it. Raises UsageError when the supervisor does not answer."""
+    done it. Raises UsageError when the supervisor does not respond."""
     deadline = clock.monotonic() + timeout_ms / 1000
     partitions: dict[TopicPartition, CleanedPartition] = {}
     compactions: dict[tuple[int, TopicPartition], int] = {}
     while True:
         running = running_brokers(control.states())
         left_ms = max(int((deadline - clock.monotonic()) * 1000), 1)
-        answers = servers.ask(running, lambda number: CleanUp(number, list(topics)), left_ms)
+        responses = servers.ask(running, lambda number: CleanUp(number, list(topics)), left_ms)
         logs: dict[int, dict[TopicPartition, CleanedLog]] = {}
-        for id, (answer, _) in answers.items():
-            assert isinstance(answer, CleanedUp)
-            logs[id] = {TopicPartition(log.topic, log.partition): log for log in answer.logs}
+        for id, (response, _) in responses.items():
+            assert isinstance(response, CleanedUp)
+            logs[id] = {TopicPartition(log.topic, log.partition): log for log in response.logs}
             for tp, log in logs[id].items():
                 first = compactions.setdefault((id, tp), log.compactions)
-                found = partitions.setdefault(tp, CleanedPartition(tp))
+                cleaned = partitions.setdefault(tp, CleanedPartition(tp))
                 if log.isr:
-                    _add(found, log, has_compacted=log.compactions > first)
+                    _add(cleaned, log, has_compacted=log.compactions > first)
         unfinished = _unfinished(logs, [state.id for state in running])
         if not unfinished or clock.monotonic() >= deadline:
             return Cleanup([partitions[tp] for tp in sorted(partitions)], unfinished)
         clock.sleep(PAUSE_S)
 
 
-def _add(found: CleanedPartition, log: CleanedLog, *, has_compacted: bool) -> None:
-    """Add the answer of the partition's leader."""
-    found.log_start_offset = log.log_start_offset
-    found.segments += log.segments
-    found.size_bytes += log.size_bytes
+def _add(cleaned: CleanedPartition, log: CleanedLog, *, has_compacted: bool) -> None:
+    """Add the response of the partition's leader."""
+    cleaned.log_start_offset = log.log_start_offset
+    cleaned.segments += log.segments
+    cleaned.size_bytes += log.size_bytes
     if has_compacted:
-        found.compacted = log.compacted
-    found.why = _why(log)
+        cleaned.compacted = log.compacted
+    cleaned.why = _why(log)
 
 
 def _unfinished(logs: dict[int, dict[TopicPartition, CleanedLog]], ids: Sequence[int]) -> list[int]:
-    """The brokers that have not answered, or that have more to delete or to compact. Followers
+    """The brokers that have not responded, or that have more to delete or to compact. Followers
     delete what their leader has deleted."""
     starts = {
         (id, tp): log.log_start_offset

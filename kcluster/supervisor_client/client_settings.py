@@ -33,7 +33,7 @@ class ClientSettings:
     ca_file: str = ""
     """The file with the certificate that clients have to trust; empty without TLS."""
     mechanism: str = ""
-    """The SASL mechanism; empty without sign-in."""
+    """The SASL mechanism; empty without authentication."""
     user: str = ""
     """Empty with OAUTHBEARER, where the token names the user."""
     password: str = field(default="", repr=False)
@@ -50,26 +50,26 @@ class ClientSettings:
     def environment(self) -> dict[str, str]:
         """Environment variables for programs that are made to read them. There is no standard for
         their names; these are the ones that programs use most."""
-        found = {"KAFKA_BOOTSTRAP_SERVERS": self.bootstrap}
+        settings = {"KAFKA_BOOTSTRAP_SERVERS": self.bootstrap}
         if self.protocol != "PLAINTEXT":
-            found["KAFKA_SECURITY_PROTOCOL"] = self.protocol
+            settings["KAFKA_SECURITY_PROTOCOL"] = self.protocol
         if self.ca_file:
-            found["KAFKA_SSL_CA_LOCATION"] = self.ca_file
+            settings["KAFKA_SSL_CA_LOCATION"] = self.ca_file
         if self.certificate:
-            found["KAFKA_SSL_CERTIFICATE_LOCATION"] = self.certificate
+            settings["KAFKA_SSL_CERTIFICATE_LOCATION"] = self.certificate
         if self.key_password:
-            found["KAFKA_SSL_KEY_PASSWORD"] = self.key_password
+            settings["KAFKA_SSL_KEY_PASSWORD"] = self.key_password
         if not self.checks_host:
-            found["KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM"] = ""
+            settings["KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM"] = ""
         if self.mechanism:
-            found["KAFKA_SASL_MECHANISM"] = self.mechanism
+            settings["KAFKA_SASL_MECHANISM"] = self.mechanism
         if self.user:
-            found |= {"KAFKA_SASL_USERNAME": self.user, "KAFKA_SASL_PASSWORD": self.password}
+            settings |= {"KAFKA_SASL_USERNAME": self.user, "KAFKA_SASL_PASSWORD": self.password}
         if self.registry_url:
-            found["SCHEMA_REGISTRY_URL"] = self.registry_url
+            settings["SCHEMA_REGISTRY_URL"] = self.registry_url
             if self.user:
-                found["SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"] = self._user_info
-        return found
+                settings["SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"] = self._user_info
+        return settings
 
     @property
     def _user_info(self) -> str:
@@ -80,65 +80,65 @@ class ClientSettings:
         """For `SchemaRegistryClient` of confluent-kafka. Empty when there is no registry."""
         if not self.registry_url:
             return {}
-        found = {"url": self.registry_url}
+        settings = {"url": self.registry_url}
         if self.ca_file:
-            found["ssl.ca.location"] = self.ca_file
+            settings["ssl.ca.location"] = self.ca_file
         if self.certificate:
-            found["ssl.certificate.location"] = self.certificate
+            settings["ssl.certificate.location"] = self.certificate
         if self.user:
-            found["basic.auth.user.info"] = self._user_info
-        return found
+            settings["basic.auth.user.info"] = self._user_info
+        return settings
 
     @property
     def java_registry(self) -> dict[str, str]:
         """What Confluent's serializers for Java need besides `java`. Empty without a registry."""
         if not self.registry_url:
             return {}
-        found = {"schema.registry.url": self.registry_url}
+        settings = {"schema.registry.url": self.registry_url}
         for name, value in self.java.items():
             if name.startswith("ssl."):
-                found[f"schema.registry.{name}"] = value
+                settings[f"schema.registry.{name}"] = value
         if self.user:
-            found["basic.auth.credentials.source"] = "USER_INFO"
-            found["basic.auth.user.info"] = self._user_info
-        return found
+            settings["basic.auth.credentials.source"] = "USER_INFO"
+            settings["basic.auth.user.info"] = self._user_info
+        return settings
 
     @property
     def librdkafka(self) -> dict[str, str]:
         """For all clients that use librdkafka, such as confluent-kafka for Python, .NET and Go."""
-        found = {"bootstrap.servers": self.bootstrap, "security.protocol": self.protocol}
+        settings = {"bootstrap.servers": self.bootstrap, "security.protocol": self.protocol}
         if self.ca_file:
-            found["ssl.ca.location"] = self.ca_file
+            settings["ssl.ca.location"] = self.ca_file
         if self.certificate:
-            found |= {
+            settings |= {
                 "ssl.certificate.location": self.certificate,
                 "ssl.key.location": self.certificate,
             }
         if self.key_password:
-            found["ssl.key.password"] = self.key_password
+            settings["ssl.key.password"] = self.key_password
         if not self.checks_host:
-            found["ssl.endpoint.identification.algorithm"] = "none"
+            settings["ssl.endpoint.identification.algorithm"] = "none"
         if self.mechanism:
-            found["sasl.mechanism"] = self.mechanism
+            settings["sasl.mechanism"] = self.mechanism
         if self.user:
-            found |= {"sasl.username": self.user, "sasl.password": self.password}
-        return found
+            settings |= {"sasl.username": self.user, "sasl.password": self.password}
+        return settings
 
     @property
     def java(self) -> dict[str, str]:
         """For the clients and tools of Apache Kafka 2.7 and later (KIP-651)."""
-        found = {"bootstrap.servers": self.bootstrap, "security.protocol": self.protocol}
+        settings = {"bootstrap.servers": self.bootstrap, "security.protocol": self.protocol}
         if self.ca_file:
-            found |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.ca_file}
+            settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.ca_file}
         if self.certificate:
-            found |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": self.certificate}
+            settings |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": self.certificate}
         if self.key_password:
-            found["ssl.key.password"] = self.key_password
+            settings["ssl.key.password"] = self.key_password
         if not self.checks_host:
-            found["ssl.endpoint.identification.algorithm"] = ""
+            settings["ssl.endpoint.identification.algorithm"] = ""
         package = "org.apache.kafka.common.security"
         if self.mechanism == TOKENS:
-            found |= {
+            settings |= {
                 "sasl.mechanism": self.mechanism,
                 "sasl.jaas.config": f"{package}.oauthbearer.OAuthBearerLoginModule required;",
                 "sasl.login.callback.handler.class": f"{package}.oauthbearer."
@@ -146,33 +146,33 @@ class ClientSettings:
             }
         elif self.mechanism:
             kind = "scram.Scram" if self.mechanism.startswith("SCRAM") else "plain.Plain"
-            found |= {
+            settings |= {
                 "sasl.mechanism": self.mechanism,
                 "sasl.jaas.config": f"{package}.{kind}LoginModule required"
                 f" username={_quoted(self.user)} password={_quoted(self.password)};",
             }
-        return found
+        return settings
 
     @property
     def python(self) -> dict[str, Any]:
         """The arguments of the clients of kafka-python."""
-        found: dict[str, Any] = {
+        settings: dict[str, Any] = {
             "bootstrap_servers": self.bootstrap,
             "security_protocol": self.protocol,
         }
         if self.ca_file:
-            found["ssl_cafile"] = self.ca_file
+            settings["ssl_cafile"] = self.ca_file
         if self.certificate:
-            found["ssl_certfile"] = self.certificate
+            settings["ssl_certfile"] = self.certificate
         if self.key_password:
-            found["ssl_password"] = self.key_password
+            settings["ssl_password"] = self.key_password
         if not self.checks_host:
-            found["ssl_check_hostname"] = False
+            settings["ssl_check_hostname"] = False
         if self.mechanism:
-            found["sasl_mechanism"] = self.mechanism
+            settings["sasl_mechanism"] = self.mechanism
         if self.user:
-            found |= {"sasl_plain_username": self.user, "sasl_plain_password": self.password}
-        return found
+            settings |= {"sasl_plain_username": self.user, "sasl_plain_password": self.password}
+        return settings
 
 
 def _quoted(text: str) -> str:
@@ -193,25 +193,27 @@ def client_settings(
     directory: Path, cluster: ClusterFile, user: str | None = None, password: str = ""
 ) -> ClientSettings:
     """The settings for a cluster in this directory. Without `user`, those of `admin`, if clients
-    can sign in with a password. Without `password`, the one in the directory is used.
+    can authenticate with a password. Without `password`, the one in the directory is used.
 
     Raises UsageError when kcluster has neither a password nor a certificate for this user."""
     security = cluster.security
     secrets = security_dir(directory)
-    found = ClientSettings(cluster.bootstrap, security.protocol, registry_url=cluster.registry_url)
+    settings = ClientSettings(
+        cluster.bootstrap, security.protocol, registry_url=cluster.registry_url
+    )
     if security.has_tls:
-        found = replace(found, ca_file=str(secrets / "ca.pem"))
+        settings = replace(settings, ca_file=str(secrets / "ca.pem"))
         certificate = certificate_file(secrets, user) if user is not None else None
         if certificate is not None and certificate.exists():
-            found = replace(found, certificate=str(certificate))
+            settings = replace(settings, certificate=str(certificate))
     with_password = [name for name in security.mechanisms if name in WITH_PASSWORD]
     if with_password:
         user = user or ADMIN
         if not user.isascii() and "PLAIN" in with_password:
             with_password = ["PLAIN"]  # SCRAM refuses such a name
         password = password or _known_password(secrets, user, cluster.name)
-        return replace(found, mechanism=with_password[0], user=user, password=password)
-    if user is not None and not found.certificate:
+        return replace(settings, mechanism=with_password[0], user=user, password=password)
+    if user is not None and not settings.certificate:
         raise NotFound(
             f"cluster {cluster.name} has neither a password nor a certificate for user {user}",
             "its clients sign in with tokens, which kcluster does not make"
@@ -221,7 +223,7 @@ def client_settings(
             if security.has_tls and not security.mechanisms
             else f"kcluster up -c {cluster.name} --auth scram",
         )
-    return replace(found, mechanism=TOKENS) if security.mechanisms else found
+    return replace(settings, mechanism=TOKENS) if security.mechanisms else settings
 
 
 def _known_password(security_dir: Path, user: str, cluster: str) -> str:

@@ -1,7 +1,7 @@
 """Sends requests to the supervisor and to the server processes of a running cluster.
 
     ControlClient  DEALER -> supervisor's ROUTER     commands of `wire/control.py`
-    BusClient      DEALER -> inbox of one server     a bus message and its answer
+    BusClient      DEALER -> inbox of one server     a bus message and its response
 
 The command line, the library and tests use it. All methods are synchronous and have a timeout.
 Produce and fetch requests do not go through this module. Both classes can be used in a forked child
@@ -35,7 +35,7 @@ SLACK_MS = 2_000
 """Added to the timeout of a command, which the supervisor itself keeps."""
 
 LOOK_MS = 250
-"""How often a client that waits for an answer checks that the supervisor still answers."""
+"""How often a client that waits for a response checks that the supervisor still responds."""
 
 SILENT_S = 10
 """When the supervisor has sent nothing for this long, it hangs, also if its command may take
@@ -44,12 +44,12 @@ longer."""
 RECONNECT_MS = 20
 
 FOLLOW_AGAIN_S = 2.0
-"""How often a client that follows events renews its request. After three times without an answer,
+"""How often a client that follows events renews its request. After three times without a response,
 it assumes that the supervisor does not run."""
 
 
 class ControlTimeout(TimedOut):
-    """The supervisor did not answer in time."""
+    """The supervisor did not respond in time."""
 
 
 class SupervisorStopped(ControlTimeout):
@@ -133,14 +133,14 @@ class ControlClient(ZmqClient):
 
         An older release may have started it. Its coordinator has the id 0 and understands no
         request of this release, so it is left out."""
-        answer = self._ask(c.Describe(), ANSWER_MS)
-        assert isinstance(answer, c.Description)
-        answer.processes[:] = [
+        response = self._request(c.Describe(), ANSWER_MS)
+        assert isinstance(response, c.Description)
+        response.processes[:] = [
             info
-            for info in answer.processes
-            if info.state.id == COORDINATOR or info.state.id >= answer.first_id
+            for info in response.processes
+            if info.state.id == COORDINATOR or info.state.id >= response.first_id
         ]
-        return answer
+        return response
 
     def states(self) -> list[bus.ProcessState]:
         """The states of all server processes, the coordinator first."""
@@ -148,19 +148,19 @@ class ControlClient(ZmqClient):
 
     def command(self, command: c.Command, timeout_ms: int = ANSWER_MS) -> c.Done:
         """Have the supervisor carry out the command. Raises UsageError when that refuses it, and
-        ControlTimeout when it does not answer."""
+        ControlTimeout when it does not respond."""
         own_ms: int = getattr(command, "timeout_ms", 0)
         if isinstance(command, c.Restart | c.Heal):
             own_ms *= 2  # once for the stop of brokers, and once for their start
-        answer = self._ask(command, max(timeout_ms, own_ms + SLACK_MS))
-        assert isinstance(answer, c.Done)
-        return answer
+        response = self._request(command, max(timeout_ms, own_ms + SLACK_MS))
+        assert isinstance(response, c.Done)
+        return response
 
     def advance_clock(self, command: c.AdvanceClock) -> c.ClockAdvanced:
-        """Like `command`, for the only one with an answer of its own."""
-        answer = self._ask(command, command.timeout_ms + SLACK_MS)
-        assert isinstance(answer, c.ClockAdvanced)
-        return answer
+        """Move the clock. This works as `command` does, but the response has another type."""
+        response = self._request(command, command.timeout_ms + SLACK_MS)
+        assert isinstance(response, c.ClockAdvanced)
+        return response
 
     def follow(self, after: int, patience_ms: int) -> Iterator[list[ClusterEvent]]:
         """Yield events as they occur, beginning after the sequence number `after`, or with the next
@@ -170,68 +170,68 @@ class ControlClient(ZmqClient):
         `patience_ms` without events. Do not send other requests at the same time. Raises
         NotRunning when the supervisor does not respond any more."""
         number = next(self._numbers)
-        asked_at = 0.0
-        heard_at = clock.monotonic()
+        sent_at = 0.0
+        received_at = clock.monotonic()
         is_begun = False
         while True:
             now = clock.monotonic()
-            if now - asked_at > FOLLOW_AGAIN_S:
+            if now - sent_at > FOLLOW_AGAIN_S:
                 self._socket.send(self._encoder.encode(c.Asked(number, c.Follow(after))))
-                asked_at = now
-            silent_s = now - heard_at
+                sent_at = now
+            silent_s = now - received_at
             if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_stopped(self._pid)):
                 raise lost(self.name, self._pid)
             if not self._socket.poll(min(patience_ms, int(FOLLOW_AGAIN_S * 1000))):
                 yield []
                 continue
-            answered = ANSWERS.decode(self._socket.recv())
-            if answered.number != number:
+            envelope = ANSWERS.decode(self._socket.recv())
+            if envelope.number != number:
                 continue
-            answer = answered.answer
-            if isinstance(answer, c.Refused):
-                raise answer.error()
-            assert isinstance(answer, c.NewEvents)
-            heard_at = clock.monotonic()
-            new = [event for event in answer.events if event.seq > after]
+            response = envelope.answer
+            if isinstance(response, c.Refused):
+                raise response.error()
+            assert isinstance(response, c.NewEvents)
+            received_at = clock.monotonic()
+            new = [event for event in response.events if event.seq > after]
             if new:
                 after = new[-1].seq
             if new or not is_begun:
                 is_begun = True
                 yield new
 
-    def _ask(self, command: c.Command, timeout_ms: int) -> c.Answer:
+    def _request(self, command: c.Command, timeout_ms: int) -> c.Answer:
         see_fork()
         with self._lock:
-            return self._answer(command, timeout_ms)
+            return self._send_and_receive(command, timeout_ms)
 
-    def _answer(self, command: c.Command, timeout_ms: int) -> c.Answer:
+    def _send_and_receive(self, command: c.Command, timeout_ms: int) -> c.Answer:
         number = next(self._numbers)
         self._socket.send(self._encoder.encode(c.Asked(number, command)))
-        heard_at = clock.monotonic()
-        deadline = heard_at + timeout_ms / 1000
+        received_at = clock.monotonic()
+        deadline = received_at + timeout_ms / 1000
         while True:
             left_ms = (deadline - clock.monotonic()) * 1000
             if not self._socket.poll(max(0, min(int(left_ms) + 1, LOOK_MS))):
-                silent_s = clock.monotonic() - heard_at
+                silent_s = clock.monotonic() - received_at
                 if silent_s > SILENT_S or _is_stopped(self._pid):
                     raise silent(self.name, self._pid)
                 if left_ms <= 0:
                     raise self._late(timeout_ms) if silent_s < 1 else silent(self.name, self._pid)
-                # While the supervisor carries out a long command, it still answers this one.
+                # While the supervisor carries out a long command, it still responds to this one.
                 self._socket.send(self._encoder.encode(c.Asked(next(self._numbers), c.Describe())))
                 continue
-            heard_at = clock.monotonic()
-            answered = ANSWERS.decode(self._socket.recv())
-            if answered.number != number:
+            received_at = clock.monotonic()
+            envelope = ANSWERS.decode(self._socket.recv())
+            if envelope.number != number:
                 continue
-            if not isinstance(answered.answer, c.Working):
+            if not isinstance(envelope.answer, c.Working):
                 break
             deadline = clock.monotonic() + timeout_ms / 1000
-            self.on_working(answered.answer)
-        answer = answered.answer
-        if isinstance(answer, c.Refused):
-            raise answer.error()
-        return answer
+            self.on_working(envelope.answer)
+        response = envelope.answer
+        if isinstance(response, c.Refused):
+            raise response.error()
+        return response
 
     def _late(self, timeout_ms: int) -> ControlTimeout:
         return ControlTimeout(
@@ -242,7 +242,7 @@ class ControlClient(ZmqClient):
 
 
 def silent(name: str, supervisor_pid: int) -> ControlTimeout:
-    """The error for a supervisor that does not answer, because it hangs or has ended."""
+    """The error for a supervisor that does not respond, because it hangs or has ended."""
     process = f"pid {supervisor_pid}" if supervisor_pid else "its process"
     error = ControlTimeout
     why = f"{process} hangs, is very busy, or has ended"
@@ -267,11 +267,11 @@ def _is_stopped(pid: int) -> bool:
 
 
 WARN_AFTER_MS = 2_000
-"""After this time without an answer, a warning is logged."""
+"""After this time without a response, a warning is logged."""
 
 
 def _warn(processes: Iterable[bus.ProcessState]) -> None:
-    """Log which processes have not answered."""
+    """Log which processes have not responded."""
     import logging  # noqa: PLC0415 - takes 5 ms, and is rarely needed
 
     ids = ", ".join(f"broker {each.id}" for each in processes)
@@ -293,8 +293,8 @@ class BusClient(ZmqClient):
         self._sockets = {}
 
     def hang_up(self, process: bus.ProcessState) -> None:
-        """Close the connection to a process. The next request opens a new one, whose answers do not
-        wait for those to earlier requests."""
+        """Close the connection to a process. The next request opens a new one, whose responses do
+        not wait for those to earlier requests."""
         socket = self._sockets.pop((process.id, process.incarnation), None)
         if socket is not None:
             socket.close(linger=0)
@@ -302,13 +302,13 @@ class BusClient(ZmqClient):
     def ask(
         self,
         processes: Sequence[bus.ProcessState],
-        question: Callable[[int], bus.Message],
+        make_request: Callable[[int], bus.Message],
         timeout_ms: int = ANSWER_MS,
         payload: Sequence[bytes] = (),
     ) -> dict[int, tuple[bus.Message, list[bytes]]]:
-        """Send the message `question(number)` to each process, and return the answers by process
-        id. Processes that do not answer in time are left out. An answer with another `request`
-        number belongs to an earlier request and is dropped."""
+        """Send the message `make_request(number)` to each process, and return the responses by
+        process id. Processes that do not respond in time are left out. A response with another
+        `request` number belongs to an earlier request and is dropped."""
         see_fork()
         number = next(self._numbers)
         poller = zmq.Poller()
@@ -317,11 +317,11 @@ class BusClient(ZmqClient):
             if not process.endpoint:
                 continue
             socket = self._socket(process)
-            envelope = bus.Envelope(0, 0, process.id, process.incarnation, question(number))
+            envelope = bus.Envelope(0, 0, process.id, process.incarnation, make_request(number))
             socket.send_multipart([bus.encode(envelope), *payload])
             poller.register(socket, zmq.POLLIN)
             waiting[socket] = process
-        answers: dict[int, tuple[bus.Message, list[bytes]]] = {}
+        responses: dict[int, tuple[bus.Message, list[bytes]]] = {}
         began = clock.monotonic()
         has_warned = False
         while waiting:
@@ -337,9 +337,9 @@ class BusClient(ZmqClient):
                 message = bus.decode(head).message
                 if getattr(message, "request", number) != number:
                     continue
-                answers[waiting.pop(socket).id] = (message, rest)
+                responses[waiting.pop(socket).id] = (message, rest)
                 poller.unregister(socket)
-        return answers
+        return responses
 
     def _socket(self, process: bus.ProcessState) -> zmq.Socket[bytes]:
         key = (process.id, process.incarnation)

@@ -43,7 +43,7 @@ class BrokerEntry(msgspec.Struct):
     id: int
     port: int
     rack: str = ""
-    """Empty when it has none."""
+    """The rack of the broker; empty when it has none."""
 
 
 class ClusterFile(msgspec.Struct):
@@ -145,11 +145,11 @@ def spare_home() -> Path | None:
         return None
     home = Path(SPARE_HOMES) / f"kcluster-{os.getuid()}"
     try:
-        found = home.lstat()
+        status = home.lstat()
     except OSError:
         return None
-    is_ours = stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid()
-    return home if is_ours and not found.st_mode & 0o022 else None
+    is_ours = stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid()
+    return home if is_ours and not status.st_mode & 0o022 else None
 
 
 def locate(name: str) -> Path:
@@ -180,7 +180,7 @@ def is_saved(name: str) -> bool:
 
 
 def refuse_saved(name: str) -> None:
-    """Raise UsageError for a saved name. For what needs a cluster of this machine."""
+    """Raise UsageError for a saved name. Call this before work that needs a local cluster."""
     if is_saved(name):
         raise InvalidInput(
             f"{name} is the saved name of a cluster that kcluster does not run",
@@ -271,7 +271,7 @@ def list_clusters() -> list[tuple[str, Path]]:
 def list_recorded() -> list[tuple[str, Path]]:
     """Names and directories of all clusters, including those whose data is missing. Links to
     deleted ephemeral clusters are removed."""
-    found = {}
+    directories = {}
     for home in (data_home(), spare_home()):
         for place in _entries(home):
             if not is_name(place.name):
@@ -279,12 +279,12 @@ def list_recorded() -> list[tuple[str, Path]]:
             with contextlib.suppress(OSError):
                 directory = locate(place.name)
                 if has_cluster(directory) or is_data_missing(place.name):
-                    found[place.name] = directory
+                    directories[place.name] = directory
                 elif (
                     place.is_symlink() and not place.exists() and is_ephemeral_directory(directory)
                 ):
                     place.unlink(missing_ok=True)
-    return sorted(found.items())
+    return sorted(directories.items())
 
 
 def _entries(home: Path | None) -> list[Path]:
@@ -327,11 +327,11 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
                 "the name of a cluster is that of its directory",
                 f"kcluster up -c {renamed}",
             )
-        known = [other for other, _ in list_clusters()]
+        names = [other for other, _ in list_clusters()]
         raise NotRunning(
             f"there is no cluster {name}",
-            f"clusters on this machine: {', '.join(known)}"
-            if known
+            f"clusters on this machine: {', '.join(names)}"
+            if names
             else "none has been started here",
             f"kcluster up -c {name}",
         )
@@ -342,8 +342,8 @@ def _renamed(name: str) -> str | None:
     """The new name of a cluster whose directory was renamed since its last start."""
     for other, directory in list_clusters():
         with contextlib.suppress(UsageError):
-            known = read_cluster(directory)
-            if known is not None and known.directory == str(data_home() / name):
+            stored = read_cluster(directory)
+            if stored is not None and stored.directory == str(data_home() / name):
                 return other
     return None
 
@@ -365,5 +365,5 @@ def connect(name: str) -> ControlClient:
     # Imported here, because commands that only read files do not need ZeroMQ.
     from kcluster.supervisor_client.control import ControlClient  # noqa: PLC0415
 
-    found = running_cluster(name)
-    return ControlClient(found.control_endpoint, name, found.supervisor_pid)
+    cluster = running_cluster(name)
+    return ControlClient(cluster.control_endpoint, name, cluster.supervisor_pid)

@@ -1,4 +1,4 @@
-"""Parses the option `--auth`, which says how clients sign in."""
+"""Parses the option `--auth`, which says how clients authenticate."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def parse_mechanisms(text: str) -> tuple[str, ...]:
     chosen: set[str] = set()
     names = [name.strip().upper().replace("_", "-") for name in text.split(",")]
     for name in names:
-        meant = SHORT_NAMES.get(name, (name,))
-        if not set(meant) <= set(MECHANISMS) or (name == "NONE" and len(names) > 1):
+        mechanisms = SHORT_NAMES.get(name, (name,))
+        if not set(mechanisms) <= set(MECHANISMS) or (name == "NONE" and len(names) > 1):
             raise InvalidInput(
                 f"{option('auth')} {text} is not a list of mechanisms",
                 "it takes scram, scram-sha-256, scram-sha-512, plain and oauthbearer, separated by"
                 " commas, or none alone",
                 command(auth="scram"),
             )
-        chosen.update(meant)
+        chosen.update(mechanisms)
     return tuple(name for name in MECHANISMS if name in chosen)

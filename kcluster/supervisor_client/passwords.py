@@ -3,7 +3,7 @@
     <cluster directory>/security/passwords/<user>     one line; only its owner can read it
 
 The cluster itself keeps no password, only what it takes to check one. The files are for programs
-and people on this machine that sign in.
+and people on this machine that authenticate.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from pathlib import Path
 from kcluster.errors import InvalidInput
 
 ADMIN = "admin"
-"""The user that every cluster with sign-in has. It may do everything."""
+"""The user that every cluster with authentication has. It may do everything."""
 
 PASSWORD_BYTES = 18
 """The randomness of a password that kcluster makes."""
 
 PASSWORD_MAX = 4096
-"""The most characters of a password in a file. More are hardly meant."""
+"""The most characters of a password in a file. A longer line is probably no password."""
 
 _PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_@=,+ ")
 _PLAIN_INSIDE = _PLAIN | {"."}

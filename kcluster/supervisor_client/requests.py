@@ -45,17 +45,17 @@ class KafkaConnection:
             version = api.versions.high
         correlation = next(self._correlations)
         frame = b"".join(request_frame(message, version, correlation, self._client_id))[4:]
-        answers = self._servers.ask(
+        responses = self._servers.ask(
             [self.process], lambda _: bus.KafkaRequest(), timeout_ms, [frame]
         )
-        if self.process.id not in answers:
+        if self.process.id not in responses:
             self._servers.hang_up(self.process)
             raise TimedOut(
                 f"broker {self.process.id} did not answer {api.name} in {timeout_ms} ms",
                 "the broker or the coordinator is busy, paused or not running",
                 "kcluster status",
             )
-        body = b"".join(answers[self.process.id][1])
+        body = b"".join(responses[self.process.id][1])
         answered, position = parse_response_header(body, api.key, version)
         if answered != correlation:
             raise RemoteProtocolError(f"{api.name}: answer {answered} to request {correlation}")

@@ -81,13 +81,13 @@ def test_the_error_for_containers_without_a_bridge_names_an_alternative(
     interfaces: list[tuple[str, str]],
 ) -> None:
     cluster = ClusterFile("dev")
-    listeners.listen_as_asked(cluster, Up("dev", has_containers=True))
+    listeners.apply_listener_options(cluster, Up("dev", has_containers=True))
     assert cluster.bridges == ["172.17.0.1"]
     interfaces.pop(0)
     with pytest.raises(UsageError, match="no bridge of Docker or Podman") as refused:
-        listeners.listen_as_asked(cluster, Up("dev"))
+        listeners.apply_listener_options(cluster, Up("dev"))
     assert "--no-containers --listen" in refused.value.hint
-    listeners.listen_as_asked(cluster, Up("dev", has_containers=False))
+    listeners.apply_listener_options(cluster, Up("dev", has_containers=False))
     assert cluster.bridges == []
 
 
@@ -97,7 +97,7 @@ def test_the_error_for_a_foreign_address_lists_those_of_this_machine(
     """192.0.2.77 is reserved for documentation (RFC 5737)."""
     for up in (Up("dev", host="192.0.2.77"), Up("dev", listen=["192.0.2.77:29092=x"])):
         with pytest.raises(UsageError, match=r"2\.77: that is not an address of") as refused:
-            listeners.listen_as_asked(ClusterFile("dev"), up)
+            listeners.apply_listener_options(ClusterFile("dev"), up)
         assert "172.17.0.1, 192.0.2.5, fd00::5" in refused.value.why
 
 

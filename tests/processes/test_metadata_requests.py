@@ -31,7 +31,7 @@ async def asking(*answers: bytes | None) -> tuple[MetadataRequests, list[Describ
         answer = answers[len(asked)]
         asked.append(request)
         if answer is not None:
-            loop.call_soon(found.answered, request.request, [answer])
+            loop.call_soon(found.receive_image, request.request, [answer])
 
     found = MetadataRequests(send, loop)
     return found, asked

@@ -65,7 +65,7 @@ def test_data_is_not_in_memory_that_is_cleared_when_its_user_logs_out(
 
 def test_the_data_of_a_killed_supervisor_is_removed_by_the_next_start() -> None:
     left, running = start("left"), start("running")
-    left._let_go()  # as when the supervisor is killed: no lock is held, and all files stay
+    left._unlock()  # as when the supervisor is killed: no lock is held, and all files stay
     temporary.remove_left_over_data()
     assert not left.directory.exists()
     assert running.directory.exists()
@@ -75,7 +75,7 @@ def test_a_removal_that_was_interrupted_is_finished_by_the_next_start(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     left = start("left")
-    left._let_go()
+    left._unlock()
 
     def delete_all_but_logs(path: str) -> None:
         if Path(path) in (left.directory, left.directory / "logs"):

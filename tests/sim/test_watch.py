@@ -133,9 +133,9 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     checks.broker(other, core, [])
     core.members._dead[leader.id] = leader.incarnation
     checks.broker(other, core, [died(leader.id, leader.incarnation)])
-    checks.answered(other.id, m.MetadataRequest(), answer, ASKED)
+    checks.check_response(other.id, m.MetadataRequest(), answer, ASKED)
     with pytest.raises(InvariantViolated, match="known to have ended"):
-        checks.answered(other.id, m.MetadataRequest(), answer, (ASKED[0], ASKED[1] + 1))
+        checks.check_response(other.id, m.MetadataRequest(), answer, (ASKED[0], ASKED[1] + 1))
 
 
 def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
@@ -145,10 +145,10 @@ def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
     answer = ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(name="new")])
     for id in cluster.broker_ids:
         with pytest.raises(InvariantViolated, match="answers when all have applied it"):
-            checks.answered(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
+            checks.check_response(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
         core: Any = cluster.processes[id].core
         core.known.has_image = False
-    checks.answered(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
+    checks.check_response(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
 
 
 def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_batch(
@@ -169,13 +169,13 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
     topics = [f.FetchableTopicResponse(topic="orders", partitions=[part])]
     nothing = f.FetchResponse(responses=topics)
     with pytest.raises(InvariantViolated, match="at least one whole batch"):
-        checks.answered(leader.id, request, nothing, ASKED)
+        checks.check_response(leader.id, request, nothing, ASKED)
     joined = empty_batch(0, 4, 0, 0)
     monkeypatch.setattr("kcluster.sim.turn_checks.peek", lambda log, start, max_bytes, end: joined)
-    checks.answered(leader.id, request, nothing, ASKED)
+    checks.check_response(leader.id, request, nothing, ASKED)
     part.high_watermark = 5
     with pytest.raises(InvariantViolated, match="at least one whole batch"):
-        checks.answered(leader.id, request, nothing, ASKED)
+        checks.check_response(leader.id, request, nothing, ASKED)
 
 
 def test_a_broker_is_checked_by_its_first_registration() -> None:
