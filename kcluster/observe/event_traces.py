@@ -1,6 +1,6 @@
 """Reads events back as structs, so that code can match on classes with typed fields. No I/O.
 
-    trace --> processes/chronicle.py --> ClusterEvent with `fields` --> `trace_of` --> trace
+    trace --> event_texts.py --> ClusterEvent with `fields` --> `trace_of` --> trace
 
 The events of server processes have their classes in `kcluster/core/traces.py`. Those of the
 supervisor are here. Each class has the name of its event, and the names of its `fields`.

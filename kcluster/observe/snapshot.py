@@ -1,7 +1,7 @@
 """The state of a cluster as one value, which `status`, `top` and the metrics show.
 
-`composing.py` makes it for a local cluster, and the package `external` for any other Kafka. Fields
-are None where a source did not respond.
+`build_status.py` makes it for a local cluster, and the package `external` for any other Kafka.
+Fields are None where a source did not respond.
 
 Tools read these field names from the JSON output, so they do not change. `SCHEMA` rises when the
 meaning of a field changes.

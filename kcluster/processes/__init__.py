@@ -26,7 +26,7 @@ Supervisor
     metadata_requests
                     asks the coordinator about the partitions
     control_server  receives the commands of clients; commands carries them out
-    chronicle       describes events; journal writes them to disk
+    event_texts     describes events; journal writes them to disk
     deletion_watch  notices when sockets or the cluster's directory are deleted
     compactors      starts compactor processes
     registry_process
@@ -39,7 +39,7 @@ Servers
     zygote          forks the server processes; spawner is the supervisor's side of it
     server          the common part of all server processes
     broker, coordinator, compactor, registry
-    survival        whether a broker may have lost records when it last ended
+    shutdown_marker whether a broker may have lost records when it last ended
     inherited       undoes what a process inherits from the program that has started the cluster
     recovering      reports the progress of log recovery
     lean_start      makes each process import less, and so start faster

@@ -9,8 +9,8 @@ their certificate again for new connections (`world/handshakes.py`). So it can b
 they run, also by one that clients must refuse. Users can put a certificate of their own there, with
 its key in the same file or in broker.key.
 
-`issuing.py` makes them, with the package `cryptography`, which not every installation has. That
-happens in a process of its own, because the import takes 140 ms and much memory.
+`certificate_authority.py` makes them, with the package `cryptography`, which not every installation
+has. That happens in a process of its own, because the import takes 140 ms and much memory.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def current(directory: Path) -> BrokerCertificate | None:
 
 def hosts_of(cluster: ClusterFile) -> list[str]:
     """The hosts and addresses by which clients may know the brokers of this cluster."""
-    from kcluster.processes.listeners import own_addresses  # noqa: PLC0415 - slows `issuing.py` down
+    from kcluster.processes.listeners import own_addresses  # noqa: PLC0415 - slows the issuer down
 
     hosts = dict.fromkeys(COMMON_NAMES)
     for host in (
@@ -105,7 +105,7 @@ def hosts_of(cluster: ClusterFile) -> list[str]:
 
 def addresses_of(cluster: ClusterFile) -> list[str]:
     """The addresses on which the brokers of this cluster listen."""
-    from kcluster.processes.listeners import binds  # noqa: PLC0415 - slows `issuing.py` down
+    from kcluster.processes.listeners import binds  # noqa: PLC0415 - slows the issuer down
 
     first = [bind.host for bind in binds(cluster, 0)]
     return list(dict.fromkeys([*first, *(other.host for other in cluster.listeners)]))
@@ -113,7 +113,7 @@ def addresses_of(cluster: ClusterFile) -> list[str]:
 
 def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()) -> None:
     """Let the brokers of a cluster that starts have a good certificate for these hosts. For
-    `addresses`, see `issuing.issue_for_brokers`.
+    `addresses`, see `certificate_authority.issue_for_brokers`.
 
     Nothing happens when they have one, or one of the user's own. Raises UsageError when a
     certificate cannot be made."""

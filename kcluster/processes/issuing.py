@@ -1,7 +1,7 @@
 """Makes the keys and certificates of a cluster with TLS. `certificates.py` says which there are.
 
 All keys are of the curve P-256, whose handshakes take a third of the processor time that those of
-RSA take. `python -m kcluster.processes.issuing DIRECTORY "ADDRESS..." HOST...` makes a good
+RSA take. Run with the arguments `DIRECTORY "ADDRESS..." HOST...`, this module makes a good
 certificate for brokers that listen on these addresses.
 """
 

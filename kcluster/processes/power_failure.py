@@ -1,8 +1,8 @@
 """Simulates a power failure on the files of a server process that has ended.
 
 Everything that was synced stays. Of everything else, any part may be lost or damaged, page by page.
-The next process finds out from the boot id that this has happened (`survival`). The sizes that were
-synced are known if the process had a `FaultyDisk`; otherwise nothing is lost.
+The next process finds out from the boot id that this has happened (`shutdown_marker`). The sizes
+that were synced are known if the process had a `FaultyDisk`; otherwise nothing is lost.
 """
 
 from __future__ import annotations

@@ -241,7 +241,7 @@ def prepare(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
 
 def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
     """The snapshot has survived all reboots since it was saved, so they do not count as a power
-    failure (`survival.restart_kind`)."""
+    failure (`shutdown_marker.restart_kind`)."""
     with contextlib.suppress(FileNotFoundError):
         text = path.read_text()
         if text.startswith(saved_under):
