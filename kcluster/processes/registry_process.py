@@ -15,27 +15,43 @@ import asyncio
 import contextlib
 import signal
 import socket
+from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from kcluster.model import REGISTRY
+from kcluster.processes.chronicle import Fields
 from kcluster.processes.compactors import EXIT_NOT_STARTED
+from kcluster.processes.server import ServerArguments
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.spawner import Spawner
-from kcluster.processes.waiting import now_ms, wall_ms
+from kcluster.processes.waiting import Waiting, now_ms, wall_ms
+from kcluster.processes.workdir import Workdir
 from kcluster.wire.control import RegistryStatus
 from kcluster.world import process_table
 
-if TYPE_CHECKING:
-    from kcluster.processes.supervisor import Supervisor
-
 ENTRY: Final = "kcluster.processes.registry"
+
+
+class Supervising(Protocol):
+    """The part of `Supervisor` that the registry needs."""
+
+    workdir: Workdir
+    phase: str
+    waiting: Waiting
+    on_ready: Callable[[ServerProcess], None]
+
+    def arguments(self, process: ServerProcess, endpoint: str) -> ServerArguments: ...
+    def signal(self, process: ServerProcess, number: int) -> None: ...
+    def spawn(self, work: Coroutine[object, object, None]) -> None: ...
+    def log(self, text: str) -> None: ...
+    def record_event(self, type: str, event: str, text: str, *, fields: Fields) -> None: ...
 
 
 class RegistryProcess:
     """The registry of a running cluster. Its methods must be called on the event loop."""
 
-    def __init__(self, supervisor: Supervisor, spawner: Spawner) -> None:
+    def __init__(self, supervisor: Supervising, spawner: Spawner) -> None:
         self.process = ServerProcess(REGISTRY)
         self._supervisor = supervisor
         self._workdir = supervisor.workdir
