@@ -84,6 +84,8 @@ class ProducerTransactions:
         """Why the last transaction was or will be aborted, other than by `abort`."""
         self.problem: ProducerFailed | None = None
         """Why this producer cannot go on."""
+        self.is_commit_unknown = False
+        """Whether the last transaction may have been committed, although there is a `problem`."""
         self._exchange = exchange
         self._settings = settings
         self._pump = pump
@@ -448,6 +450,7 @@ class ProducerTransactions:
         # The answer to the first EndTxn is clear. A later one may only repeat an earlier one, whose
         # answer was lost.
         is_unclear = self._commits_sent > (code is not ErrorCode.REQUEST_TIMED_OUT)
+        self.is_commit_unknown = is_unclear
         self.problem = kind(
             ErrorCode.PRODUCER_FENCED if code in FENCED else code,
             f"{self._coordination.name}: {why}. This producer can write no more; create a new one"

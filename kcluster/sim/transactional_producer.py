@@ -53,8 +53,6 @@ OUT: Final = FENCED | {
     ErrorCode.INVALID_PRODUCER_ID_MAPPING
 }
 """The errors that tell a producer that it is fenced."""
-UNCLEAR: Final = "not known whether the last transaction was committed"
-"""What the client's error says if that is so. Otherwise the transaction was not committed."""
 FOR_EVER_MS: Final = 1_000_000
 
 
@@ -197,7 +195,7 @@ class TransactionalProducer(Producing):
         self._advance()
         yield from self._until(lambda: transactions.has_ended)
         problem = transactions.problem
-        if not transactions.has_ended or UNCLEAR in str(problem):
+        if not transactions.has_ended or transactions.is_commit_unknown:
             return
         is_committed = commits and problem is None and transactions.failure is None
         for sent in self._sends:
