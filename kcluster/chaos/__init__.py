@@ -17,6 +17,10 @@ The load
     leader_ahead    kills a leader while its followers lack its newest records
     published       lets screens show the figures and the verdict
 
+Scenarios
+    scenario        reads the files of scenarios; scenarios/ has those of kcluster
+    scenario_steps  runs the commands of a scenario when they are due
+
 The verdict
     replicas        reads the batches of each replica
     judge, transaction_judge, share_judge

@@ -26,7 +26,7 @@ from kcluster.errors import EXIT_CHECK_FAILED
 if TYPE_CHECKING:
     from kcluster.chaos.load import Load, LoadPlan
     from kcluster.chaos.report import Report
-    from kcluster.cli.scenario import Scenario
+    from kcluster.chaos.scenario import Scenario
     from kcluster.cluster import Cluster
 
 TOPIC: Final = "kcluster-chaos"
@@ -86,8 +86,8 @@ def run(
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
     from kcluster.chaos.load import Load
-    from kcluster.cli.scenario import find
-    from kcluster.cli.scenario_steps import Steps
+    from kcluster.chaos.scenario import find
+    from kcluster.chaos.scenario_steps import Steps
     from kcluster.cluster import Cluster
     from kcluster.cluster.of_run import ClusterOfRun, Run
     from kcluster.supervisor_client.find import recorded_cluster
@@ -253,7 +253,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster chaos ls
     """
-    from kcluster.cli.scenario import shipped
+    from kcluster.chaos.scenario import shipped
 
     found = shipped()
     if output_format is Format.JSON:
@@ -270,6 +270,6 @@ def show_scenario(
     \b
     kcluster chaos show split > my-split.toml
     """
-    from kcluster.cli.scenario import path_of, text_of
+    from kcluster.chaos.scenario import path_of, text_of
 
     output.document(text_of(path_of(scenario)).rstrip("\n"))

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli.scenario import chosen_ms, fill_in, find, is_reached, read, shipped
+from kcluster.chaos.scenario import chosen_ms, fill_in, find, is_reached, read, shipped
 from kcluster.errors import UsageError
 
 TOPIC = "checked"

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from kcluster.chaos.faults import effect_ms
-from kcluster.cli.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
+from kcluster.chaos.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
 from kcluster.errors import UsageError
 from kcluster.interpreter import command, environment
 from kcluster.observe.composing import ask_snapshot

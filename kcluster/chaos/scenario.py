@@ -24,12 +24,11 @@ from typing import Final
 
 import msgspec
 
-from kcluster.cli.numbers import milliseconds
-from kcluster.cli.options import parse_partition
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.files.encodings import decoded
-from kcluster.model import NO_LEADER, TopicPartition
+from kcluster.model import NO_LEADER
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.quantities import milliseconds
 
 SHIPPED: Final = Path(__file__).with_name("scenarios")
 """The directory of the scenarios that belong to kcluster."""
@@ -54,7 +53,8 @@ FILE_BYTES_MAX: Final = 1 << 20
 _ROLE: Final = re.compile(r"\{\s*([^\s{}]*)\s*([^{}]*?)\s*\}")
 _TIMES: Final = ("at", "every", "after", "when")
 _NUMBERS: Final = {"no": 0, "one": 1, "two": 2, "three": 3}
-_PARTITION: Final = re.compile(r"(\S+) has (?:no leader|(\w+) in-sync replicas?)", re.IGNORECASE)
+_PARTITION: Final = re.compile(r"\S+-\d+")
+_ISR: Final = re.compile(r"(\S+-\d+) has (?:no leader|(\w+) in-sync replicas?)", re.IGNORECASE)
 _BROKER: Final = re.compile(r"(?:broker )?(\d+) is (down|running)", re.IGNORECASE)
 _ALL_IN_SYNC: Final = "all replicas are in sync"
 
@@ -176,8 +176,8 @@ def _check(scenario: Scenario) -> None:
                     raise ValueError(
                         f"step {number} names {{{role}}}; there are {', '.join(ROLES)}"
                     )
-                if partition:
-                    parse_partition(partition, "{leader orders-0}")
+                if partition and not _PARTITION.fullmatch(partition):
+                    raise ValueError(f"{partition!r} does not name a partition, as orders-0 does")
 
 
 def chosen_ms(text: str, random: Random) -> int:
@@ -221,10 +221,8 @@ def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) ->
 
 
 def _partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
-    wanted = parse_partition(text, "orders-0 has no leader")
     return next(
-        (each for each in state.partitions if TopicPartition(each.topic, each.partition) == wanted),
-        None,
+        (each for each in state.partitions if f"{each.topic}-{each.partition}" == text), None
     )
 
 
@@ -248,7 +246,7 @@ def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
         return lambda state: any(
             broker.id == id and (broker.state != "running") == is_down for broker in state.brokers
         )
-    if found := _PARTITION.fullmatch(plain):
+    if found := _ISR.fullmatch(plain):
         partition, number = found.groups()
         wanted = -1
         if number is not None:
