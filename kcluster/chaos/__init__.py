@@ -18,6 +18,8 @@ The load
     published       lets screens show the figures and the verdict
 
 Scenarios
+    scenario_run    runs a scenario with its load, and returns the report: begin here
+    program         starts and ends a program of the user
     scenario        reads the files of scenarios; scenarios/ has those of kcluster
     scenario_steps  runs the commands of a scenario when they are due
 

@@ -22,9 +22,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.chaos import findings, transaction_judge
 from kcluster.chaos.client_thread import ClientThread
-from kcluster.chaos.faults import faults_during
+from kcluster.chaos.faults import faults_during, time_of_day
 from kcluster.chaos.findings import FINDINGS_MAX
 from kcluster.chaos.judge import Judge, Replica
 from kcluster.chaos.ledger import Meter, Stream
@@ -506,6 +508,7 @@ class Load:
                 findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)
             ),
         )
+        report = msgspec.structs.replace(report, command=self._command)
         if self._is_local:
             last_ms = self._stopped_ms if over_ms is None else over_ms
             struck = count_struck(events, begun_ms, last_ms)
@@ -614,11 +617,6 @@ class Load:
             if number.isdecimal() and path.is_dir():
                 found[int(number)] = path
         return found
-
-
-def time_of_day(at_ms: int) -> str:
-    """Local time with ms."""
-    return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
 
 
 def _high_watermark(directory: Path, tp: TopicPartition) -> int:

@@ -21,7 +21,6 @@ from kcluster.chaos.samples import Samples
 from kcluster.chaos.verdict import Verdict
 from kcluster.chaos.waits import Outage
 from kcluster.check.anomalies import JEPSEN
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 from kcluster.model import counted
 
 SCHEMA: Final = 1
@@ -201,12 +200,6 @@ class Report(msgspec.Struct, frozen=True):
     @property
     def lacks_faults(self) -> bool:
         return (self.faults_struck or 0) < self.min_faults
-
-    @property
-    def exit_code(self) -> int:
-        if self.verdict in ("incomplete", "untested"):
-            return EXIT_UNHEALTHY
-        return 0 if self.verdict == "ok" else EXIT_CHECK_FAILED
 
 
 def with_faults(report: Report, struck: int, min_faults: int, *, has_program: bool) -> Report:

@@ -1,9 +1,11 @@
-"""The sentences of a verdict, for text, HTML and JUnit XML."""
+"""The sentences of a verdict, for text, JSON, HTML and JUnit XML."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
+
+import msgspec
 
 from kcluster.chaos.findings import OF_SHARE_GROUPS, WORDS
 from kcluster.chaos.report import AnomalyReport, Report, ShareCounts
@@ -30,6 +32,16 @@ def faults_struck(report: Report) -> str:
 def warning(report: Report) -> str:
     """The same sentence if no fault struck, or too few; otherwise ""."""
     return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
+
+
+def as_json(report: Report) -> dict[str, object]:
+    """The fields of the report. The number of faults and the warning about it come first."""
+    return {
+        "schema": report.schema,
+        "faults_struck": report.faults_struck,
+        "warning": warning(report) or None,
+        **msgspec.structs.asdict(report),
+    }
 
 
 def end_of_program(code: int | None) -> str:

@@ -22,7 +22,7 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import handling
-from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, show
+from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, exit_code, show
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -149,7 +149,7 @@ def load(
         output.note("reading every replica")
         report = conclude(made.judge(), cluster, bootstrap, command_of(context))
     show(report, output_format)
-    return report.exit_code
+    return exit_code(report)
 
 
 @contextmanager

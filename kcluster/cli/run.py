@@ -12,10 +12,9 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import TYPE_CHECKING
 
 import typer
 
@@ -41,20 +40,10 @@ from kcluster.cli.start_options import (
 )
 from kcluster.errors import UsageError
 
-if TYPE_CHECKING:
-    from kcluster.cluster import Cluster
-
 app = typer.Typer()
 
 EXIT_NOT_FOUND = 127
 """The exit code of a shell for a program that it does not find."""
-
-EXIT_SIGNALLED = 128
-"""A shell adds the number of the signal that has ended a program."""
-
-GUARD = 'read -r _ || kill -TERM "$1"'
-"""Where the kernel cannot end a program with its parent, a shell with this script does. It reads
-from a pipe that closes when this process ends."""
 
 PASSED_ON = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1,
              signal.SIGUSR2)  # fmt: skip
@@ -109,6 +98,7 @@ def run(
     kcluster run --brokers 1 --topic orders:3 --env BROKERS -- npm test
     kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
     """
+    from kcluster.chaos.program import shell_status, started_program
     from kcluster.cluster import Cluster
     from kcluster.supervisor_client.wording import worded_for
 
@@ -144,7 +134,7 @@ def run(
             started_program(program, cluster, topics, env or ()) as process,
             passing_on_signals(process),
         ):
-            return exit_code(process.wait())
+            return shell_status(process.wait())
 
 
 def check_program(program: list[str], hint: str) -> None:
@@ -156,60 +146,6 @@ def check_program(program: list[str], hint: str) -> None:
             hint,
             EXIT_NOT_FOUND,
         )
-
-
-@contextmanager
-def started_program(
-    program: list[str],
-    cluster: Cluster,
-    topics: Sequence[tuple[str, int, int]] = (),
-    names: Sequence[str] = (),
-) -> Iterator[subprocess.Popen[bytes]]:
-    """Start a program that finds the cluster in its environment, and gets SIGTERM when this process
-    has ended, even if it was killed. The block has to wait for the program.
-
-    `names` are further variables for the bootstrap addresses. Call this before other threads run.
-    """
-    import ctypes  # noqa: F401 - `end_with_us` needs it, and must not import after the fork
-
-    import msgspec
-
-    from kcluster.cluster.of_run import VARIABLE, Run
-    from kcluster.world import platform
-
-    me = os.getpid()
-
-    def end_with_us() -> None:
-        platform.die_with_parent(me, signal.SIGTERM)
-
-    run = Run(str(cluster.directory), [*topics], str(cluster.schemas or ""))
-    variables = (
-        cluster.client_settings().environment
-        | dict.fromkeys(names, cluster.bootstrap)
-        | {
-            "KCLUSTER_CLUSTER": cluster.name,
-            VARIABLE: msgspec.json.encode(run).decode(),
-        }
-    )
-    environment = os.environ | variables
-    if platform.IS_LINUX:
-        yield subprocess.Popen(program, env=environment, preexec_fn=end_with_us)  # noqa: PLW1509
-        return
-    process = subprocess.Popen(program, env=environment)
-    with subprocess.Popen(
-        ["/bin/sh", "-c", GUARD, "sh", str(process.pid)],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        start_new_session=True,  # Ctrl-C is for the program
-    ) as guard:
-        yield process
-        guard.kill()
-
-
-def exit_code(status: int) -> int:
-    """The exit code that a shell has for a program that ended with this status."""
-    return status if status >= 0 else EXIT_SIGNALLED - status
 
 
 @contextmanager

@@ -10,6 +10,7 @@ import typer
 
 from kcluster.cli import output
 from kcluster.cli.parameters import shared
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 from kcluster.model import counted
 
 if TYPE_CHECKING:
@@ -90,17 +91,15 @@ def show(report: Report, output_format: VerdictFormat) -> None:
 
 
 def as_json(report: Report) -> dict[str, object]:
-    """The fields of the report. The number of faults and the warning about it come first."""
-    import msgspec
-
     from kcluster.chaos import wording
 
-    return {
-        "schema": report.schema,
-        "faults_struck": report.faults_struck,
-        "warning": wording.warning(report) or None,
-        **msgspec.structs.asdict(report),
-    }
+    return wording.as_json(report)
+
+
+def exit_code(report: Report) -> int:
+    if report.verdict in ("incomplete", "untested"):
+        return EXIT_UNHEALTHY
+    return 0 if report.verdict == "ok" else EXIT_CHECK_FAILED
 
 
 def print_report(report: Report) -> None:
@@ -157,9 +156,10 @@ def print_report(report: Report) -> None:
         output.data(wording.heading(name, anomaly, report))
         for line in wording.details(name, anomaly, report):
             output.data(f"    {line}")
-    for note in report.notes:
-        is_result = note == wording.end_of_program(report.program_exit_code)
-        (output.data if is_result else output.note)(note)
+    # The last note of a run with a program says how that ended, which --quiet must not hide.
+    has_program = report.has_program or report.program_exit_code is not None
+    for number, note in enumerate(report.notes, 1):
+        (output.data if has_program and number == len(report.notes) else output.note)(note)
     whole = [replica for replica in report.replicas if not replica.problem]
     output.data(
         f"{len(whole)} of {counted(len(report.replicas), 'replica')} read to their high watermark;"

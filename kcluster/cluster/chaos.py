@@ -4,26 +4,26 @@
         run_my_service(cluster.bootstrap)
     assert chaos.report["verdict"] == "ok"
 
-A process runs `kcluster chaos run`, which also writes and reads checked records.
+A worker process runs the scenario and its checked load. In threads of the program they would share
+its GIL: a busy test would delay the faults and falsify the times in the report, and the load would
+slow down the test. The worker also repairs the cluster when the program is killed.
 """
 
 from __future__ import annotations
 
-import json
-import signal
-import subprocess
+import shlex
 import threading
 import time
 import warnings
 from typing import Any, Final, Self
 
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, Unhealthy, UsageError
-from kcluster.interpreter import command, environment
+from kcluster.errors import InvalidInput, KclusterError, Unhealthy
 from kcluster.model import counted
+from kcluster.quantities import milliseconds
 
 SEEN_MS: Final = 250
 """`faults_struck` counts a fault after this time, so that the report has it too when the block
-ends at once. The command checks only from time to time whether it is still to run."""
+ends at once. The worker checks only from time to time whether it is still to run."""
 
 
 class Chaos:
@@ -37,44 +37,42 @@ class Chaos:
         seed: int | None,
         min_faults: int = 0,
     ) -> None:
-        words = ["chaos", "run", scenario, "-c", cluster, "-o", "json"]
-        if min_faults:
-            words += ["--min-faults", str(min_faults)]
-        if duration is not None:
-            words += ["--duration", f"{duration}s"]
-        if seed is not None:
-            words += ["--seed", str(seed)]
+        from kcluster.chaos import scenario_run  # noqa: PLC0415 - it stands above this package
+        from kcluster.processes.worker import Worker  # noqa: PLC0415 - rarely needed
+
+        if min_faults < 0:
+            raise InvalidInput(f"min_faults is {min_faults}", "it has to be 0 or more")
+        seed = scenario_run.random_seed() if seed is None else seed
+        words = ["kcluster", "chaos", "run", "--cluster", cluster]
+        words += [] if duration is None else ["--duration", f"{duration}s"]
+        words += ["--seed", str(seed), *(["--min-faults", str(min_faults)] if min_faults else [])]
+        options = scenario_run.ScenarioOptions(
+            scenario=str(scenario),  # it may be a Path
+            seed=seed,
+            cluster=cluster,
+            duration_ms=None if duration is None else milliseconds(f"{duration}s"),
+            min_faults=min_faults,
+            command=shlex.join([*words, str(scenario)]),
+        )
         self.report: dict[str, Any] = {}
         """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
         self._cluster = cluster
         self._begun_ms = time.time_ns() // 1_000_000
-        self._process = subprocess.Popen(
-            command("kcluster.cli.main", *words), env=environment(),
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-        )  # fmt: skip
-        self._printed = ""
-        self._notes: list[str] = []
-        # Threads read all output, so that the process never waits for space in a pipe.
-        self._readers = [
-            threading.Thread(target=read, name="chaos", daemon=True)
-            for read in (self._read_report, self._read_notes)
-        ]
+        self._error: KclusterError | None = None
+        self._worker = Worker("scenario", scenario_run.run_scenario_to_json, options)
         self._has_begun = threading.Event()
-        for reader in self._readers:
-            reader.start()
+        self._thread = threading.Thread(target=self._follow_worker, name="chaos", daemon=True)
+        self._thread.start()
         self._has_begun.wait()
 
-    def _read_report(self) -> None:
-        assert self._process.stdout is not None
-        self._printed = self._process.stdout.read()
-
-    def _read_notes(self) -> None:
-        """The command writes its first note when it has begun, or an error when it cannot."""
-        assert self._process.stderr is not None
-        for line in self._process.stderr:
-            self._notes.append(line.strip())
+    def _follow_worker(self) -> None:
+        """The first progress of the worker says that the scenario has begun."""
+        try:
+            self.report = self._worker.result(lambda _: self._has_begun.set())
+        except KclusterError as error:
+            self._error = error
+        finally:
             self._has_begun.set()
-        self._has_begun.set()
 
     @property
     def faults_struck(self) -> int:
@@ -84,7 +82,7 @@ class Chaos:
         from kcluster.processes.journal import read_events  # noqa: PLC0415
         from kcluster.processes.workdir import locate  # noqa: PLC0415
 
-        if self._process.poll() is not None:
+        if not self._thread.is_alive():
             return int(self.wait()["faults_struck"])
         events = read_events(locate(self._cluster) / "logs")
         return count_struck(events, self._begun_ms, time.time_ns() // 1_000_000 - SEEN_MS)
@@ -95,7 +93,7 @@ class Chaos:
         `min_faults` struck and no record was lost."""
         report = self._await_report()
         struck, least = report["faults_struck"], report["min_faults"]
-        if struck < least and self._process.returncode == EXIT_UNHEALTHY:
+        if struck < least and report["verdict"] in ("untested", "incomplete"):
             raise Unhealthy(
                 f"{counted(struck, 'fault')} struck during the scenario, but min_faults is {least}",
                 "the scenario ended too early, or its steps failed",
@@ -107,19 +105,14 @@ class Chaos:
         return report
 
     def _await_report(self) -> dict[str, Any]:
-        for reader in self._readers:
-            reader.join()
-        code = self._process.wait()
-        if not self.report:
-            if code not in (0, EXIT_CHECK_FAILED, EXIT_UNHEALTHY):
-                what, *why = self._notes or [f"kcluster chaos run ended with exit code {code}"]
-                raise UsageError(what.removeprefix("error: "), "; ".join(why))
-            self.report = json.loads(self._printed)
+        self._thread.join()
+        if self._error is not None:
+            raise self._error
         return self.report
 
     def end(self) -> dict[str, Any]:
         """End the scenario now, repair the cluster, and return the report as `wait` does."""
-        self._process.send_signal(signal.SIGINT)
+        self._worker.stop()
         return self.wait()
 
     def __enter__(self) -> Self:
@@ -129,5 +122,5 @@ class Chaos:
         if error_type is None:
             self.end()
         else:  # The error of the block is the reason for too few faults, and must not be hidden.
-            self._process.send_signal(signal.SIGINT)
+            self._worker.stop()
             self._await_report()

@@ -44,6 +44,9 @@ Servers
     recovering      reports the progress of log recovery
     lean_start      makes each process import less, and so start faster
 
+Other processes
+    worker          calls a function in a child process, such as a load or a scenario
+
 Commands without a supervisor
     check_machine, check_cluster   the checks of `kcluster doctor`
     force                          kills a cluster whose supervisor does not respond

@@ -6,6 +6,7 @@ import pytest
 
 from kcluster.chaos import junit
 from kcluster.chaos.report import AnomalyReport, Report
+from kcluster.cli.verdict import exit_code
 from tests.chaos.reports import HOSTILE, largest, lost, small
 
 ALLOWED = small(anomalies={"duplicate": AnomalyReport(3, False, ["an example"], "duplicate")})
@@ -28,7 +29,7 @@ def test_a_case_fails_when_the_command_does(report: Report, wrong: list[str]) ->
     assert [case.get("name") for case in suite if len(case)] == wrong
     assert len(suite) == int(suite.get("tests", "")) == len(junit.CASES) + 2
     failed = int(suite.get("failures", "")), int(suite.get("errors", ""))
-    assert failed == {0: (0, 0), 11: (1, 0), 10: (0, 1)}[report.exit_code]
+    assert failed == {0: (0, 0), 11: (1, 0), 10: (0, 1)}[exit_code(report)]
 
 
 def test_a_failure_has_the_place_and_the_cause() -> None:

@@ -5,6 +5,7 @@ import pytest
 from kcluster.chaos.judge import Verdict
 from kcluster.chaos.ledger import Meter
 from kcluster.chaos.report import LoadSettings, ReplicaReport, Report, make_report
+from kcluster.cli.verdict import exit_code
 
 
 def report(
@@ -24,7 +25,7 @@ def report(
 
 
 @pytest.mark.parametrize(
-    ("made", "verdict", "exit_code"),
+    ("made", "verdict", "code"),
     [
         (report(), "ok", 0),
         (report("lost-write", lost=1), "violated", 11),
@@ -39,9 +40,9 @@ def report(
     ],
 )
 def test_the_exit_code_says_whether_something_acknowledged_is_missing(
-    made: Report, verdict: str, exit_code: int
+    made: Report, verdict: str, code: int
 ) -> None:
-    assert (made.verdict, made.exit_code) == (verdict, exit_code)
+    assert (made.verdict, exit_code(made)) == (verdict, code)
 
 
 def test_rate_and_latencies_are_those_of_acknowledged_records() -> None:

@@ -14,6 +14,7 @@ from kcluster.chaos.report import Report, ShareCounts, make_report
 from kcluster.chaos.share_judge import Log, check, is_always_released
 from kcluster.chaos.verdict import Verdict
 from kcluster.chaos.workload import EMPTY, OTHER
+from kcluster.cli.verdict import exit_code
 from tests.chaos.reports import small
 
 ORDINARY, POISON = 104, 107
@@ -54,7 +55,7 @@ def test_a_record_may_be_archived_after_its_last_permitted_delivery() -> None:
     history = History(without=POISON)
     history.deliver(POISON, 3)
     report = history.report()
-    assert (report.exit_code, report.share) == (0, ShareCounts(3, accepted=9, archived=1))
+    assert (exit_code(report), report.share) == (0, ShareCounts(3, accepted=9, archived=1))
     assert "proven" not in wording.conclusion(report)
 
 
@@ -88,11 +89,11 @@ def test_a_record_may_come_again_after_an_acceptance_with_an_unknown_result() ->
     history.deliver(ORDINARY, 1)
     history.accepting(0, ORDINARY)
     report = history.report()
-    assert (report.exit_code, report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
+    assert (exit_code(report), report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
     assert "for 1 that cannot be proven" in wording.conclusion(report)
     history.deliver(ORDINARY, 2)
     history.accept(ORDINARY)
-    assert (history.report().exit_code, history.report().share) == (0, ShareCounts(3, 10))
+    assert (exit_code(history.report()), history.report().share) == (0, ShareCounts(3, 10))
 
 
 def test_a_refused_acceptance_does_not_excuse_a_skipped_record() -> None:
@@ -110,7 +111,7 @@ def test_a_delivery_count_above_the_limit_is_found() -> None:
 
 
 @pytest.mark.parametrize(
-    ("offset", "seen", "lost", "exit_code", "outcome"),
+    ("offset", "seen", "lost", "code", "outcome"),
     [
         (POISON, 2, 0, 11, None),
         (POISON, 2, 1, 0, "probably_archived"),
@@ -122,7 +123,7 @@ def test_a_delivery_count_above_the_limit_is_found() -> None:
     ],
 )
 def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
-    offset: int, seen: int, lost: int, exit_code: int, outcome: str | None
+    offset: int, seen: int, lost: int, code: int, outcome: str | None
 ) -> None:
     assert is_always_released(POISON - 100)
     history = History(without=offset)
@@ -131,14 +132,14 @@ def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
     for partitions in [[0, 1]] * lost + [[1]] * 5:
         history.fetching(partitions)
     report = history.report()
-    assert report.exit_code == exit_code
+    assert exit_code(report) == code
     assert report.share == ShareCounts(3, 9, **({outcome: 1} if outcome else {}))
     assert found(report) == ({} if outcome else {"archived-early": [f"jobs-0@{offset}"]})
 
 
 def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -> None:
     report = History(without=ORDINARY).report(Log(TOKENS, 0, ORDINARY))
-    assert (report.exit_code, report.share) == (10, ShareCounts(3, 9, unfinished=1))
+    assert (exit_code(report), report.share) == (10, ShareCounts(3, 9, unfinished=1))
     assert "not every record" in wording.conclusion(report)
     assert "<dt>unfinished</dt><dd>1" in page.document(report)
 
@@ -153,14 +154,14 @@ def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -
 )
 def test_markers_records_of_others_and_deleted_records_need_no_delivery(log: Log) -> None:
     report = History(without=100).report(log)
-    assert (report.exit_code, report.share) == (0, ShareCounts(3, 9))
+    assert (exit_code(report), report.share) == (0, ShareCounts(3, 9))
 
 
 def test_an_anomaly_fails_its_own_case_unless_the_state_topic_had_an_unclean_election() -> None:
     history = History(without=ORDINARY)
     [suite] = ET.fromstring(junit.document(history.report()))
     assert [case.get("name") for case in suite if len(case)] == [junit.SHARE]
-    assert history.report(is_unclean=True).exit_code == 0
+    assert exit_code(history.report(is_unclean=True)) == 0
 
 
 def test_offsets_beyond_the_bound_take_no_memory() -> None:

@@ -11,8 +11,8 @@ import pytest
 
 from kcluster.chaos import junit, page
 from kcluster.chaos.report import Report, with_faults
-from kcluster.cli.chaos_run import with_program
-from kcluster.cli.verdict import VerdictFormat, show
+from kcluster.chaos.scenario_run import with_program
+from kcluster.cli.verdict import VerdictFormat, exit_code, show
 from tests.chaos.reports import lost, small
 
 
@@ -25,7 +25,7 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     report = with_program(lost(is_promised=False), 3, [], [])
-    assert (report.exit_code, report.program_exit_code) == (11, 3)
+    assert (exit_code(report), report.program_exit_code) == (11, 3)
     assert report.notes == ["the program ended with exit code 3"]
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
     assert 'exit code of the program</dt><dd class="bad">3' in page.document(report)
@@ -51,7 +51,7 @@ def test_each_format_says_first_how_many_faults_struck(
         show(report, output_format)
         return capsys.readouterr().out
 
-    assert (report.exit_code, report.verdict) == (code, "untested" if code else "ok")
+    assert (exit_code(report), report.verdict) == (code, "untested" if code else "ok")
     assert shown(VerdictFormat.TABLE).startswith(warning + text)
     fields = json.loads(shown(VerdictFormat.JSON))
     assert [*fields.items()][1] == ("faults_struck", struck)
@@ -67,7 +67,7 @@ def test_each_format_says_first_how_many_faults_struck(
 
 def test_too_few_faults_do_not_hide_lost_records() -> None:
     report = with_faults(lost(), 0, 1, has_program=False)
-    assert (report.verdict, report.exit_code) == ("violated", 11)
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert failed_cases(report) == [junit.FAULTS, "no acknowledged record is lost"]
 
 
@@ -81,6 +81,6 @@ def test_a_program_that_was_stopped_has_not_failed() -> None:
 
 def test_damage_in_a_topic_of_the_program_is_part_of_the_verdict() -> None:
     report = with_program(small(), 0, ["theirs"], ["theirs-0 on broker 2: bad CRC"])
-    assert (report.verdict, report.exit_code) == ("violated", 11)
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert failed_cases(report) == ["replicas do not differ"]
     assert "theirs-0 on broker 2: bad CRC" in page.document(report)

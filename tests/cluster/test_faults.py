@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster import AsyncCluster, Cluster
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -73,8 +73,9 @@ def test_a_scenario_without_a_fault_warns_or_fails(cluster: Cluster, tmp_path: P
 
 
 def test_an_unknown_scenario_is_refused(cluster: Cluster) -> None:
-    with pytest.raises(UsageError, match="there is no scenario 'no such one'"):
+    with pytest.raises(InvalidInput, match="there is no scenario 'no such one'") as refused:
         cluster.chaos("no such one").wait()
+    assert refused.value.hint == "kcluster chaos ls"
 
 
 async def _break(cluster: Cluster) -> None:

@@ -14,6 +14,7 @@ from kcluster.chaos.load import Load, LoadPlan
 from kcluster.chaos.published import loads_of
 from kcluster.chaos.report import Report
 from kcluster.chaos.transaction_judge import ABORTED
+from kcluster.cli.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR
 from kcluster.observe.process_history import UNKNOWN
@@ -176,7 +177,7 @@ def test_a_loss_that_was_planted_in_every_replica_is_found(
 
     with altered(made, cluster, [1, 2, 3], lose):
         report = made.judge()
-    assert (report.verdict, report.exit_code, report.lost) == ("violated", 11, 1)
+    assert (report.verdict, exit_code(report), report.lost) == ("violated", 11, 1)
     assert found(report) == {"lost-write": 1}
     assert "on brokers 1, 2, 3" in report.anomalies["lost-write"].examples[0]
     assert made.judge().verdict == "ok"
@@ -209,7 +210,7 @@ def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str)
         report = made.judge()
     finally:
         path.write_bytes(content)
-    assert (report.verdict, report.exit_code) == ("violated", 11)
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert report.lost == header.record_count
     assert found(report) == {"lost-write": report.lost, "diverged-logs": 1}
     assert "on broker 3" in report.anomalies["lost-write"].examples[0]
@@ -267,7 +268,7 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
     outcomes = made._histories[0].outcomes
     outcomes[outcomes.index(OK)] = ABORTED
     report = made.judge()
-    assert (report.verdict, report.exit_code) == ("violated", 11)
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert set(found(report)) == {"aborted-read"}
 
 
@@ -279,7 +280,7 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
         await_acknowledgements(made, 100)
     made.finish()
     report = made.judge()
-    assert (report.verdict, report.exit_code) == ("violated", 11)
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert report.lost > 1 and report.duplicated > 1 and report.reordered > 0
     assert {(each.anomaly, each.partition) for each in report.findings} == {
         ("lost-write", planted.LOSS),
@@ -325,7 +326,7 @@ def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic:
     made.finish()
     report = made.judge()
     assert killed > 0
-    assert (report.verdict, report.exit_code) == ("lost", 11)
+    assert (report.verdict, exit_code(report)) == ("lost", 11)
     assert report.lost > 100
     assert found(report) == {"lost-write": report.lost}
     assert not report.anomalies["lost-write"].is_promised
@@ -351,7 +352,7 @@ def test_an_unclean_election_loses_records_and_is_named(cluster: LiveCluster) ->
     cluster.heal()
     made.finish()
     report = made.judge()
-    assert (report.verdict, report.exit_code) == ("lost", 11)
+    assert (report.verdict, exit_code(report)) == ("lost", 11)
     assert not any(anomaly.is_promised for anomaly in report.anomalies.values()), report.anomalies
     for finding in report.findings:
         assert "was elected without being in sync (epoch 0 to 2)" in finding.causes[0]
@@ -365,7 +366,7 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
     cluster.kill(0, 1, 2, 3)
     made.finish()
     report = made.judge()
-    assert (report.verdict, report.exit_code) == ("incomplete", 10), report
+    assert (report.verdict, exit_code(report)) == ("incomplete", 10), report
     assert "no broker could be reached in 0.5 s" in report.notes
     assert report.unknown > 0
     assert [replica.is_in_sync for replica in report.replicas] == [False] * 3
@@ -378,6 +379,6 @@ def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> 
     await_acknowledgements(made, 500)
     made.finish()
     report = made.judge()
-    assert (report.verdict, report.exit_code, report.lost) == ("incomplete", 10, 0)
+    assert (report.verdict, exit_code(report), report.lost) == ("incomplete", 10, 0)
     assert any("ISR [1, 2] of [1, 2, 3]" in note for note in report.notes), report.notes
     assert [replica.is_in_sync for replica in report.replicas] == [True, True, False]

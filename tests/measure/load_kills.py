@@ -28,6 +28,7 @@ from collections.abc import Iterator
 import msgspec
 
 from kcluster.chaos.load import Load, LoadPlan
+from kcluster.cli.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient
@@ -143,7 +144,7 @@ def main() -> None:
             }
         )
     )
-    sys.exit(report.exit_code)
+    sys.exit(exit_code(report))
 
 
 if __name__ == "__main__":

@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from kcluster.chaos.load import Load, LoadPlan
+from kcluster.cli.verdict import exit_code
 from kcluster.client.connect import parse_bootstrap
 from kcluster.model import COORDINATOR
 from kcluster.supervisor_client.control import ControlClient
@@ -246,7 +247,7 @@ def main() -> None:
         report = load.judge()
     figures["report"] = json.loads(msgspec.json.encode(report))
     print(json.dumps(figures))
-    sys.exit(report.exit_code)
+    sys.exit(exit_code(report))
 
 
 if __name__ == "__main__":

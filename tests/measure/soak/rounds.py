@@ -12,6 +12,7 @@ import confluent_kafka
 import psutil
 
 from kcluster.chaos.load import Load, LoadPlan
+from kcluster.cli.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.wire import control as c
 from tests.live.conftest import LiveCluster
@@ -136,7 +137,7 @@ class Rounds:
         finally:
             load.finish()
         report = load.judge()
-        if report.exit_code:
+        if exit_code(report):
             found = {kind: each.examples[0] for kind, each in report.anomalies.items()}
             raise Broken(f"the load of {topic} is {report.verdict}: {found} {report.notes}")
 

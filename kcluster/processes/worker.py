@@ -1,0 +1,135 @@
+"""Calls a function of kcluster in a child process, and passes its progress and its result back.
+
+    parent                                      child
+    Worker(function, task)  --- task ------->   function(task, on_progress, interrupts)
+    .result(on_progress)    <-- progress ----   on_progress(value)
+    .stop()                 --- stop ------->   the event of `interrupts` is set
+    .result returns, raises <-- Ended, Failed   the function returns or raises
+
+A worker is for work that must not share the GIL with its caller, or that the caller wants to kill.
+The two processes run the same code and share a private socket pair, so they pickle their messages.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import pkgutil
+import signal
+import subprocess
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Iterator
+from multiprocessing.connection import Connection, Pipe
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from kcluster import interpreter
+from kcluster.errors import KclusterError, UsageError
+
+T = TypeVar("T")
+
+Interrupts = Callable[[], contextlib.AbstractContextManager[threading.Event]]
+"""A function enters this context when it can end in an orderly way. The event asks it to do so."""
+
+
+class WorkerDied(UsageError):
+    """The process of a worker has ended without a result, for example because it was killed."""
+
+
+class Ended(msgspec.Struct, frozen=True):
+    result: Any
+
+
+class Failed(msgspec.Struct, frozen=True):
+    """An error in parts, because pickle cannot call the constructor of every kind."""
+
+    kind: type[KclusterError]
+    args: tuple[object, ...]
+    attributes: dict[str, object]
+
+
+class Worker(Generic[T]):
+    def __init__(self, name: str, function: Callable[..., T] | str, task: object) -> None:
+        """Start the process. `name` says what it does, for errors and for `ps`. `function` may be
+        a dotted name, if the caller does not import it."""
+        self._name = name
+        self._connection, of_child = Pipe()
+        with of_child:
+            self.process = subprocess.Popen(
+                interpreter.command(__name__, name),
+                env=interpreter.environment(),
+                stdin=of_child.fileno(),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+            )
+        self._send((function, task))
+
+    def stop(self) -> None:
+        """Ask the function to end. The end of this process does the same."""
+        self._send(None)
+
+    def _send(self, message: object) -> None:
+        with contextlib.suppress(OSError):  # the child has ended, which `result` reports
+            self._connection.send(message)
+
+    def result(self, on_progress: Callable[[Any], object] = lambda _: None) -> T:
+        """Wait until the process has ended, and return the result of the function. Raises the
+        function's error, or WorkerDied. Call it at once and in a thread, because the function waits
+        when its progress is not read."""
+        while not isinstance(message := self._receive(), Ended | Failed):
+            on_progress(message)
+        self.process.wait()
+        if isinstance(message, Failed):
+            error = message.kind.__new__(message.kind, *message.args)
+            vars(error).update(message.attributes)
+            raise error
+        result: T = message.result
+        return result
+
+    def _receive(self) -> object:
+        try:
+            return self._connection.recv()
+        except (EOFError, OSError):
+            code = self.process.wait()
+            raise WorkerDied(f"the {self._name} ended with exit code {code}") from None
+
+
+def serve() -> None:
+    """Run the child's side."""
+    parent: Connection[Any, Any] = Connection(0)
+    stops = threading.Event()
+
+    def await_stop() -> None:
+        parent.poll(None)
+        stops.set()
+
+    @contextlib.contextmanager
+    def interrupts() -> Iterator[threading.Event]:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, lambda *_: stops.set())
+        yield stops
+
+    def send_progress(value: object) -> None:
+        with contextlib.suppress(OSError):  # without a parent, the function still has to clean up
+            parent.send(value)
+
+    # A parent that ignores SIGCHLD hands that on, and the exit codes of children would be lost.
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    function, task = parent.recv()
+    threading.Thread(target=await_stop, name="parent", daemon=True).start()
+    try:
+        call = pkgutil.resolve_name(function) if isinstance(function, str) else function
+        parent.send(Ended(call(task, send_progress, interrupts)))
+    except Exception as error:
+        if not isinstance(error, KclusterError):
+            error = UsageError(f"the {sys.argv[1]} has failed: {error}", traceback.format_exc())
+        parent.send(Failed(type(error), error.args, vars(error)))
+
+
+if __name__ == "__main__":
+    # Pickle names a class by its module, which must not be `__main__`.
+    from kcluster.processes import worker  # noqa: PLW0406
+
+    worker.serve()

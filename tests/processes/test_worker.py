@@ -1,0 +1,43 @@
+"""A worker calls a function in a child process, and passes back progress, result and errors."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from kcluster.errors import NotFound
+from kcluster.processes.worker import Interrupts, Worker, WorkerDied
+
+
+def echo(task: str, on_progress: Callable[[object], object], interrupts: Interrupts) -> str:
+    if not task:
+        raise NotFound("there is no text", "it is empty", "echo TEXT")
+    with interrupts() as stopped:
+        on_progress([task])
+        stopped.wait()
+    return task.upper()
+
+
+def test_the_function_reports_progress_and_returns_when_it_is_stopped() -> None:
+    worker, progress = Worker("echo", echo, "hello"), list[object]()
+
+    def stop(value: object) -> None:
+        progress.append(value)
+        worker.stop()
+
+    assert (worker.result(stop), progress) == ("HELLO", [["hello"]])
+    worker.stop()
+
+
+def test_an_error_keeps_its_kind_and_its_texts() -> None:
+    with pytest.raises(NotFound, match="there is no text") as raised:
+        Worker("echo", f"{__name__}.echo", "").result()
+    assert (raised.value.why, raised.value.hint) == ("it is empty", "echo TEXT")
+
+
+def test_a_process_that_is_killed_has_no_result() -> None:
+    worker = Worker("echo", echo, "hello")
+    worker.process.kill()
+    with pytest.raises(WorkerDied, match="the echo ended with exit code -9"):
+        worker.result()
