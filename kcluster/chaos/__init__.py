@@ -1,6 +1,8 @@
 """Tests a real cluster: writes and reads records during faults, then checks every replica.
 
 The load
+    plan            the settings of a load
+    load_run        runs a load from its first record to its report
     load            the whole test, step by step: begin here
     writer, reader, client_thread, topic
                     the clients and the topic of the test

@@ -31,6 +31,7 @@ from kcluster.chaos.findings import FINDINGS_MAX
 from kcluster.chaos.judge import Judge, Replica
 from kcluster.chaos.ledger import Meter, Stream
 from kcluster.chaos.marks import marks_of
+from kcluster.chaos.plan import LoadPlan
 from kcluster.chaos.published import Publication
 from kcluster.chaos.reader import Reader
 from kcluster.chaos.replicas import BEHIND_S, Batch, Unreadable, from_broker, from_files
@@ -67,39 +68,13 @@ from kcluster.wire.events import ClusterEvent
 if TYPE_CHECKING:
     from kcluster.chaos.share_group import ShareGroup
 
+__all__ = ["Load", "LoadPlan"]
+
 SENDS_MAX: Final = 5_000_000
 """Maximum number of records of one load. Their outcomes take less than 100 MB of memory."""
 
 READY_S: Final = 15.0
 """How long to wait until the readers have their partitions, before writing begins."""
-
-
-@dataclass(frozen=True, slots=True)
-class LoadPlan:
-    topic: str = "load"
-    partitions: int = 6
-    """For a new topic."""
-    replication_factor: int | None = None
-    """For a new topic. None for 3, or the number of brokers if that is lower."""
-    acks: int = -1
-    rate: float | None = 1_000.0
-    """Records per second of all producers together; None for no limit."""
-    duration_s: float | None = 10.0
-    """None: until `stop` is called."""
-    size: int = 100
-    """Size of a value in bytes."""
-    producers: int = 1
-    readers: int = 1
-    group: str | None = None
-    is_idempotent: bool = True
-    has_transactions: bool = False
-    """Write in transactions, of which some are aborted, and read with read_committed."""
-    settle_s: float = 60.0
-    """Time limit of each wait at the end: for acknowledgements, for full ISRs, for the readers."""
-    has_share_group: bool = False
-    """The readers are the members of a new share group; `group` is not used."""
-    min_faults: int = 0
-    """With fewer faults, the verdict is not ok."""
 
 
 @dataclass(slots=True)

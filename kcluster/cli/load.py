@@ -22,19 +22,17 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import handling
-from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, conclude, exit_code, show
+from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, exit_code, show
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from kcluster.chaos.load import Load
+    from kcluster.chaos.load_run import Progress
     from kcluster.chaos.report import Figures
 
 app = typer.Typer()
 
-TICK_S = 0.25
-"""Time between two updates of the progress line on a terminal."""
 PLAIN_TICKS = 20
-"""Ticks between two progress lines without a terminal: 5 seconds."""
+"""Ticks of the load between two progress lines without a terminal: 5 seconds."""
 JSON_TICKS = 2
 """Ticks between two progress lines as JSON: half a second."""
 
@@ -100,7 +98,8 @@ def load(
     kcluster load --transactions --producers 3
     kcluster load --share --readers 4 --partitions 2
     """
-    from kcluster.chaos.load import Load, LoadPlan
+    from kcluster.chaos.load_run import run_load
+    from kcluster.chaos.plan import LoadPlan, LoadTask
     from kcluster.cli import waiting
 
     if output_format is VerdictFormat.JSON:
@@ -137,17 +136,12 @@ def load(
     if (share or group is not None) and not plan.readers:
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
-    target = login.target(cluster, bootstrap)
-    made = Load(plan, cluster, command_of(context), bootstrap=bootstrap, target=target)
+    task = LoadTask(plan, command_of(context), cluster, bootstrap, login.target(cluster, bootstrap))
+    printer = _ProgressPrinter(
+        as_json=progress and output_format is VerdictFormat.JSON, has_transactions=transactions
+    )
     with waiting.shown():
-        made.prepare()
-    with waiting.shown(), interrupts() as interrupted:
-        made.start()
-        _watch(made, interrupted, as_json=progress and output_format is VerdictFormat.JSON)
-        output.note("writing has ended; waiting for acknowledgements and for all replicas in sync")
-        made.finish()
-        output.note("reading every replica")
-        report = conclude(made.judge(), cluster, bootstrap, command_of(context))
+        report = run_load(task, printer.print, interrupts)
     show(report, output_format)
     return exit_code(report)
 
@@ -167,45 +161,54 @@ def interrupts() -> Iterator[threading.Event]:
         yield interrupted
 
 
-def _watch(load: Load, interrupted: threading.Event, *, as_json: bool) -> None:
-    is_live = sys.stderr.isatty()
-    ticks, recent, before = 0, 0, 0.0
-    while not interrupted.wait(TICK_S) and not load.is_over:
-        figures = load.tick()
-        ticks += 1
-        recent += figures.recent
-        if as_json and not ticks % JSON_TICKS:
+class _ProgressPrinter:
+    def __init__(self, *, as_json: bool, has_transactions: bool) -> None:
+        self._as_json = as_json
+        self._has_transactions = has_transactions
+        self._is_live = sys.stderr.isatty()
+        self._ticks = 0
+        self._recent = 0
+        """The records that were acknowledged since the last line, which was at `_printed_s`."""
+        self._printed_s = 0.0
+
+    def print(self, progress: Progress) -> None:
+        from kcluster.chaos.load_run import WritingEnded
+
+        if isinstance(progress, str):
+            output.note(progress)
+        elif isinstance(progress, WritingEnded):
+            if self._is_live:
+                output.live("")
+            output.note(self._line(progress.figures, progress.figures.acknowledged, 0.0))
+        else:
+            self._tick(progress)
+
+    def _tick(self, figures: Figures) -> None:
+        self._ticks += 1
+        self._recent += figures.recent
+        if self._as_json and not self._ticks % JSON_TICKS:
             output.json(figures)
-        if is_live or not ticks % PLAIN_TICKS:
-            line = _line(
-                figures,
-                recent / max(figures.seconds - before, 0.001),
-                has_transactions=load.plan.has_transactions,
-            )
-            output.live(line) if is_live else output.note(line)
-            recent, before = 0, figures.seconds
-    load.stop()
-    figures = load.tick()
-    if is_live:
-        output.live("")
-    rate = figures.acknowledged / max(figures.seconds, 0.001)
-    output.note(_line(figures, rate, has_transactions=load.plan.has_transactions))
+        if self._is_live or not self._ticks % PLAIN_TICKS:
+            line = self._line(figures, self._recent, self._printed_s)
+            output.live(line) if self._is_live else output.note(line)
+            self._recent, self._printed_s = 0, figures.seconds
 
+    def _line(self, figures: Figures, records: int, since_s: float) -> str:
+        """The rate in the line is that of `records` since `since_s`."""
 
-def _line(figures: Figures, rate: float, *, has_transactions: bool) -> str:
-    def ms(value: float | None) -> str:
-        return "-" if value is None else output.duration(value)
+        def ms(value: float | None) -> str:
+            return "-" if value is None else output.duration(value)
 
-    parts = [
-        f"{figures.seconds:.0f} s",
-        f"{rate:,.0f}/s",
-        f"p50 {ms(figures.p50_ms)}",
-        f"p99 {ms(figures.p99_ms)}",
-        f"acknowledged {figures.acknowledged:,}",
-        f"in flight {figures.under_way:,}",
-        f"{'not committed' if has_transactions else 'unknown'} {figures.unknown:,}",
-        f"gap {ms(figures.longest_gap_ms)}",
-    ]
-    if figures.failed:
-        parts.append(f"failed {figures.failed:,}")
-    return "  ".join(parts)
+        parts = [
+            f"{figures.seconds:.0f} s",
+            f"{records / max(figures.seconds - since_s, 0.001):,.0f}/s",
+            f"p50 {ms(figures.p50_ms)}",
+            f"p99 {ms(figures.p99_ms)}",
+            f"acknowledged {figures.acknowledged:,}",
+            f"in flight {figures.under_way:,}",
+            f"{'not committed' if self._has_transactions else 'unknown'} {figures.unknown:,}",
+            f"gap {ms(figures.longest_gap_ms)}",
+        ]
+        if figures.failed:
+            parts.append(f"failed {figures.failed:,}")
+        return "  ".join(parts)

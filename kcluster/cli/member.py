@@ -1,38 +1,39 @@
-"""Runs `kcluster consume` as a member of a group that the screen has started.
+"""Runs `kcluster consume` in a worker process, as a member of a group that the TUI has started.
 
-    python -m kcluster.cli.member CLIENT_ID consume TOPIC -g GROUP
-
-The member ends when its standard input is closed, and therefore also when the screen is killed. By
-its client id, the screen finds it among the members of the group.
+The member ends when its worker is stopped, and therefore also when the TUI is killed. By its client
+id, the TUI finds it among the members of the group.
 """
 
 from __future__ import annotations
 
 import os
+import shlex
 import signal
-import sys
 import threading
 import time
 
 from kcluster.cli.main import run
 from kcluster.client import driver
+from kcluster.errors import EXIT_USAGE, InvalidInput
+from kcluster.processes.worker import Interrupts
 
 LEAVE_S = 5.0
 """How long the member may take to commit and to leave the group."""
 
 
-def main() -> None:
-    driver.CLIENT_ID = sys.argv[1]
-    threading.Thread(target=_end_with_screen, daemon=True).start()
-    sys.exit(run(sys.argv[2:]))
+def consume(task: tuple[str, list[str]], _: object, interrupts: Interrupts) -> None:
+    """`task` has the client id, and the arguments of the command."""
+    driver.CLIENT_ID, arguments = task
+    with interrupts() as stopped:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)  # until the command has joined the group
+        threading.Thread(target=_terminate_after, args=(stopped,), daemon=True).start()
+        # With --debug, the command raises its errors, but for those of the parser.
+        if run(["consume", *arguments, "--debug"]) == EXIT_USAGE:
+            raise InvalidInput(f"kcluster consume does not accept {shlex.join(arguments)}")
 
 
-def _end_with_screen() -> None:
-    sys.stdin.buffer.read()
+def _terminate_after(stopped: threading.Event) -> None:
+    stopped.wait()
     os.kill(os.getpid(), signal.SIGTERM)
     time.sleep(LEAVE_S)
     os._exit(1)
-
-
-if __name__ == "__main__":
-    main()

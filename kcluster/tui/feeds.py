@@ -1,4 +1,4 @@
-"""Background threads that fetch data for the screen and pass it to a callback.
+"""Background threads that fetch data for the TUI and pass it to a callback.
 
 carry_out   runs one action in a thread
 work        calls any function in a thread
@@ -9,22 +9,29 @@ LoadFeed    figures of a checked load, which runs in a child process
 from __future__ import annotations
 
 import functools
-import signal
-import subprocess
+import shlex
 import threading
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from kcluster import interpreter
+from kcluster.chaos.plan import LoadPlan, LoadTask
 from kcluster.chaos.published import Figures, Verdict
 from kcluster.errors import KclusterError
+from kcluster.processes.worker import Worker
 from kcluster.tui.actions import LOAD, Action
 from kcluster.tui.page import Page
 from kcluster.tui.watch_feed import problem_text
 
+if TYPE_CHECKING:
+    from kcluster.chaos.report import Report
+
 T = TypeVar("T")
+
+TOPIC: Final = "load"
+FIGURES_S: Final = 0.4
+"""Figures of the load are shown at least this far apart, so that its rate does not flicker."""
 
 
 def carry_out(action: Action, ended: Callable[[str, str], object]) -> threading.Thread:
@@ -98,8 +105,7 @@ def work(
 
 
 class LoadFeed(threading.Thread):
-    """Runs a checked load in a child process, so that it neither slows down the screen nor ends
-    with it."""
+    """Runs a checked load in a worker process, so that it does not slow down the TUI."""
 
     def __init__(
         self,
@@ -108,45 +114,38 @@ class LoadFeed(threading.Thread):
         on_problem: Callable[[str], object],
     ) -> None:
         super().__init__(name="load", daemon=True)
-        self.report = b""
-        """The final report, as `kcluster load -o json` prints it at the end."""
+        self.report: Report | None = None
         self.problem = ""
         """Why there is no report."""
         self._on_figures = on_figures
         self._on_problem = on_problem
-        self._process = subprocess.Popen(
-            interpreter.command(
-                "kcluster.cli.main", *LOAD, "-c", cluster, "-o", "json", "--progress"
-            ),
-            env=interpreter.environment(),
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        )  # fmt: skip
-
-    @property
-    def pid(self) -> int:
-        return self._process.pid
+        self._shown_s = 0.0
+        plan = LoadPlan(TOPIC, duration_s=None, rate=500, size=1000, settle_s=20)  # as in LOAD
+        command = shlex.join(["kcluster", *LOAD, "--cluster", cluster])
+        task = LoadTask(plan, command, cluster)
+        self._worker: Worker[Report] = Worker("load", "kcluster.chaos.load_run.run_load", task)
+        self.pid = self._worker.process.pid
 
     def finish(self) -> None:
-        """Have it stop writing, read every replica, and report. A second call would end it at once,
-        without a report."""
-        self._process.send_signal(signal.SIGINT)
+        """Have the load stop writing, read every replica, and report."""
+        self._worker.stop()
 
     def kill(self) -> None:
-        """End it without a report."""
-        self._process.kill()
+        """End the load without a report."""
+        self._worker.process.kill()
 
     def run(self) -> None:
-        figures, verdict = msgspec.json.Decoder(Figures), msgspec.json.Decoder(Verdict)
-        with self._process as process:
-            assert process.stdout is not None
-            assert process.stderr is not None
-            for line in process.stdout:
-                if line.startswith(b'{"schema"'):
-                    self.report = line
-                    self._on_figures(verdict.decode(line))
-                elif line.startswith(b"{"):
-                    self._on_figures(figures.decode(line))
-            error = process.stderr.read().decode("utf-8", "replace").split("\n", maxsplit=1)[0]
-        if not self.report:
-            self.problem = error or f"the load ended with exit code {process.returncode}"
+        try:
+            self.report = self._worker.result(self._show_progress)
+        except KclusterError as error:
+            self.problem = f"error: {error}"
             self._on_problem(self.problem)
+        else:
+            self._on_figures(msgspec.convert(self.report, Verdict, from_attributes=True))
+
+    def _show_progress(self, progress: object) -> None:
+        from kcluster.chaos import report  # noqa: PLC0415 - too slow for the start of the TUI
+
+        if isinstance(progress, report.Figures) and progress.seconds >= self._shown_s + FIGURES_S:
+            self._shown_s = progress.seconds
+            self._on_figures(msgspec.convert(progress, Figures, from_attributes=True))

@@ -1,20 +1,20 @@
-"""Members of consumer groups that the screen starts, each in a child process.
+"""Members of consumer groups that the TUI starts, each in a worker process.
 
-They read in the background, and end with the screen.
+They read in the background, and end with the TUI.
 """
 
 from __future__ import annotations
 
 import itertools
-import subprocess
 from collections.abc import Sequence
 from typing import Final
 
-from kcluster import interpreter
 from kcluster.client_core.results import GroupMember
+from kcluster.errors import KclusterError
+from kcluster.processes.worker import Worker, WorkerDied
 
 MEMBERS_MAX: Final = 20
-"""How many members of a screen may run at once. Each is a process with about 40 MB."""
+"""How many members of a TUI may run at once. Each is a process with about 40 MB."""
 
 
 class StartedMember:
@@ -22,13 +22,9 @@ class StartedMember:
         """`arguments` are those of `kcluster consume`."""
         self.client_id = client_id
         self.group = group
-        self._process = subprocess.Popen(
-            interpreter.command(
-                "kcluster.cli.member", client_id, "consume", *arguments, "-c", cluster
-            ),
-            env=interpreter.environment(),
-            stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
-        )  # fmt: skip
+        task = client_id, [*arguments, "-c", cluster]
+        self._worker: Worker[None] = Worker("member", "kcluster.cli.member.consume", task)
+        self._process = self._worker.process
 
     @property
     def pid(self) -> int:
@@ -39,31 +35,28 @@ class StartedMember:
         return self._process.poll() is None
 
     def stop(self) -> None:
-        """Have it commit and leave the group."""
+        """Have the member commit and leave the group."""
         self._process.terminate()
 
     def kill(self) -> None:
         self._process.kill()
 
     def end(self) -> None:
-        """The screen ends: the process notices that its standard input is closed."""
-        assert self._process.stdin is not None
-        self._process.stdin.close()
+        """The TUI ends. The member leaves the group, but does not take long for it."""
+        self._worker.stop()
 
     def wait(self) -> str:
         """Wait in a thread until the process has ended. Returns the error with which it failed, or
         "" if it was stopped or killed."""
-        error = ""
-        assert self._process.stderr is not None
-        for line in self._process.stderr:
-            if line.startswith(b"error: "):
-                error = line.decode("utf-8", "replace").strip()
-        self._process.wait()
-        return error
+        try:
+            self._worker.result()
+        except KclusterError as error:
+            return "" if isinstance(error, WorkerDied) else f"error: {error}"
+        return ""
 
 
 class StartedMembers:
-    """Those that run."""
+    """The members that this TUI has started, and that still run."""
 
     def __init__(self) -> None:
         self._members: list[StartedMember] = []

@@ -277,7 +277,7 @@ def test_a_load_runs_from_the_screen_and_is_judged(cluster: LiveCluster) -> None
 def test_a_load_that_cannot_start_says_why(
     cluster: LiveCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kcluster.tui.feeds.LOAD", ("load", "--topic", "bad/name"))
+    monkeypatch.setattr("kcluster.tui.feeds.TOPIC", "bad/name")
 
     async def story(screen: Screen) -> None:
         await screen.press("g")

@@ -1,0 +1,49 @@
+"""What a load shall do. This module imports little, so that the TUI can start a load at once."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from kcluster.client.connect import Target
+
+
+@dataclass(frozen=True, slots=True)
+class LoadPlan:
+    topic: str = "load"
+    partitions: int = 6
+    """For a new topic."""
+    replication_factor: int | None = None
+    """For a new topic. None for 3, or the number of brokers if that is lower."""
+    acks: int = -1
+    rate: float | None = 1_000.0
+    """Records per second of all producers together; None for no limit."""
+    duration_s: float | None = 10.0
+    """None: until `stop` is called."""
+    size: int = 100
+    """Size of a value in bytes."""
+    producers: int = 1
+    readers: int = 1
+    group: str | None = None
+    is_idempotent: bool = True
+    has_transactions: bool = False
+    """Write in transactions, of which some are aborted, and read with read_committed."""
+    settle_s: float = 60.0
+    """Time limit of each wait at the end: for acknowledgements, for full ISRs, for the readers."""
+    has_share_group: bool = False
+    """The readers are the members of a new share group; `group` is not used."""
+    min_faults: int = 0
+    """With fewer faults, the verdict is not ok."""
+
+
+@dataclass(frozen=True, slots=True)
+class LoadTask:
+    """The argument of `run_load`. Its fields are the arguments of `Load`."""
+
+    plan: LoadPlan
+    command: str
+    """The command line that repeats the load, for the report."""
+    cluster: str
+    bootstrap: str | None = None
+    target: Target | None = None
