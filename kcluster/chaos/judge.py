@@ -121,34 +121,23 @@ class Judge:
         case = _Partition(self, tp, begin_offset, log_start_offset)
         in_order = sorted(replicas, key=lambda each: (not each.is_in_sync, each.broker))
         for replica in in_order:
-            case.replica(replica)
-        case.writes_of_equal()
+            case.read_replica(replica)
+        case.check_equal_replicas()
         if seen is not None:
-            case.polls(seen, is_drained=is_drained)
+            case.check_polls(seen, is_drained=is_drained)
         case.close()
         self.flags |= case.flags
         return case.held or ()
 
 
-def jumps(verdict: Verdict, workload: Workload, tp: TopicPartition, seen: Seen) -> None:
+def check_jumps(verdict: Verdict, workload: Workload, tp: TopicPartition, seen: Seen) -> None:
     """Check that no reader went back, and that each offset has always had the same record."""
-    for note in seen.backwards:
-        verdict.add(
-            "nonmonotonic-poll",
-            lambda note=note: (  # type: ignore[misc]
-                f"{note.reader} received {tp}@{note.offset} after {tp}@{note.expected - 1}"
-            ),
-            Place(tp.partition, note.offset),
-        )
-    for offset, one, other in seen.changed:
-        verdict.add(
-            "inconsistent-offsets",
-            lambda offset=offset, one=one, other=other: (  # type: ignore[misc]
-                f"{tp}@{offset}: readers received {workload.describe(one)}, and"
-                f" {workload.describe(other)}"
-            ),
-            Place(tp.partition, offset),
-        )
+    for jump in seen.backwards:
+        text = f"{jump.reader} received {tp}@{jump.offset} after {tp}@{jump.expected - 1}"
+        verdict.add("nonmonotonic-poll", text, Place(tp.partition, jump.offset))
+    for offset, *tokens in seen.changed:
+        text = f"{tp}@{offset}: readers received {', and '.join(map(workload.describe, tokens))}"
+        verdict.add("inconsistent-offsets", text, Place(tp.partition, offset))
 
 
 class _Partition:
@@ -184,7 +173,7 @@ class _Partition:
 
     # --- reading
 
-    def replica(self, replica: Replica) -> None:
+    def read_replica(self, replica: Replica) -> None:
         is_first = self.held is None
         held: array[int] = array("q")
         headers = _BatchHeaders()
@@ -197,25 +186,25 @@ class _Partition:
                 replica.end_offset = batch.last_offset + 1
                 if is_first:
                     headers.add(batch)
-                    self._take(held, batch)
+                    self._read_tokens(held, batch)
                     continue
                 assert self.held is not None
                 if difference is None and not self.equal and number == len(self.headers.base):
                     # No replica is in sync, so each may end at another offset. The longest one
                     # becomes the one to compare with.
                     self.headers.add(batch)
-                    self._take(self.held, batch)
+                    self._read_tokens(self.held, batch)
                 elif difference is None and self.headers.differs(number, batch):
                     difference = batch.base_offset, "has another batch there"
                     held = self.held[: max(batch.base_offset - self.begin, 0)]
                 if difference is not None:
-                    self._take(held, batch)
+                    self._read_tokens(held, batch)
                 number += 1
         except CorruptLogError as error:
             replica.problem = str(error)
             text = f"{self.tp} on broker {replica.broker}: {error}"
             place = Place(self.tp.partition, replica.end_offset, (replica.broker,))
-            self.verdict.add("corrupt-log", lambda: text, place)
+            self.verdict.add("corrupt-log", text, place)
         except Unreadable as error:
             replica.problem = str(error)
             return
@@ -227,29 +216,27 @@ class _Partition:
             held = self.held[: max(difference[0] - self.begin, 0)]
         if difference is not None:
             at, how = difference
-            self.verdict.add(
-                "diverged-logs",
-                lambda: (
-                    f"{self.tp}: the logs of brokers {self.first_broker} and {replica.broker}"
-                    f" differ, first at offset {at}: that of broker {replica.broker} {how}"
-                ),
-                Place(self.tp.partition, at, (self.first_broker, replica.broker)),
+            text = (
+                f"{self.tp}: the logs of brokers {self.first_broker} and {replica.broker}"
+                f" differ, first at offset {at}: that of broker {replica.broker} {how}"
             )
+            place = Place(self.tp.partition, at, (self.first_broker, replica.broker))
+            self.verdict.add("diverged-logs", text, place)
             replica.records = self._records(held)
             if replica.is_in_sync:
                 self.has_diverged = True
-                self._writes(held, [replica.broker])
+                self._check_writes(held, [replica.broker])
             return
         assert self.held is not None
         replica.records = self._records(self.held[: max(replica.end_offset - self.begin, 0)])
         if replica.is_in_sync:
             self.equal.append(replica.broker)
 
-    def writes_of_equal(self) -> None:
+    def check_equal_replicas(self) -> None:
         if self.held is not None and self.equal:
-            self._writes(self.held, self.equal)
+            self._check_writes(self.held, self.equal)
 
-    def _take(self, held: array[int], batch: Batch) -> None:
+    def _read_tokens(self, held: array[int], batch: Batch) -> None:
         """Add the token of each record of the batch to `held`."""
         if batch.last_offset < self.begin:
             return
@@ -272,7 +259,7 @@ class _Partition:
 
     # --- sent records
 
-    def _writes(self, held: array[int], brokers: list[int]) -> None:
+    def _check_writes(self, held: array[int], brokers: list[int]) -> None:
         here = Place(self.tp.partition, brokers=tuple(brokers) if self.has_diverged else ())
         plural = "s" if len(brokers) > 1 else ""
         where = f"{self.tp} on broker{plural} {', '.join(map(str, brokers))}"
@@ -285,32 +272,24 @@ class _Partition:
                     if found[sequence] < 0:
                         found[sequence] = offset
                     else:
-                        self._duplicate(where, here, token, found[sequence], offset)
+                        self._add_duplicate(where, here, token, found[sequence], offset)
                     continue
             elif token != FOREIGN:
                 continue
-            self.verdict.add(
-                "foreign-write",
-                lambda token=token, offset=offset: (  # type: ignore[misc]
-                    f"{where}: {self.workload.describe(token)} at offset {offset}"
-                ),
-                here.at(offset),
-            )
+            text = f"{where}: {self.workload.describe(token)} at offset {offset}"
+            self.verdict.add("foreign-write", text, here.at(offset))
         for stream, found in offsets.items():
-            self._stream(where, here, stream, found, held)
+            self._check_stream(where, here, stream, found, held)
         self.is_counted = True
 
-    def _duplicate(self, where: str, here: Place, token: int, first: int, again: int) -> None:
+    def _add_duplicate(self, where: str, here: Place, token: int, first: int, again: int) -> None:
         stream, sequence = stream_of(token), sequence_of(token)
         self.flags[stream][sequence] |= DUPLICATED
         at_ms = self.streams[stream].settled_ms[sequence]
-        self.verdict.add(
-            "duplicate",
-            lambda: f"{where}: {self.workload.describe(token)} at offsets {first} and {again}",
-            here.at(again, at_ms, first),
-        )
+        text = f"{where}: {self.workload.describe(token)} at offsets {first} and {again}"
+        self.verdict.add("duplicate", text, here.at(again, at_ms, first))
 
-    def _stream(
+    def _check_stream(
         self, where: str, here: Place, stream: int, offsets: array[int], held: array[int]
     ) -> None:
         """Check the records of a stream. `offsets` has the first offset of each; -1 if missing."""
@@ -318,77 +297,54 @@ class _Partition:
         flags = self.flags[stream]
         last = -1
         key = self.workload.key(stream).decode()
+
+        def add(name: str, offset: int, what: str) -> None:
+            """Add an anomaly of the record at which the loop stands."""
+            text = f"{where}: record {sequence} of key {key} {what}"
+            self.verdict.add(name, text, here.at(offset, sends.settled_ms[sequence]))
+
         for sequence, (outcome, acked_at, at) in enumerate(
             zip(sends.outcomes, sends.offsets, offsets, strict=True)
         ):
-            if outcome == OK:
-                if at < 0:
-                    if self._is_expired(acked_at):
-                        self.verdict.expired += not self.is_counted
-                        continue
-                    flags[sequence] |= LOST
-                    self.verdict.add(
-                        "lost-write",
-                        lambda sequence=sequence, acked_at=acked_at: (  # type: ignore[misc]
-                            f"{where}: record {sequence} of key {key} was {self._told(acked_at)},"
-                            " but is missing"
-                        ),
-                        here.at(acked_at, sends.settled_ms[sequence]),
-                    )
-                    continue
+            if outcome != OK:
+                if at >= 0 and outcome == FAIL:
+                    add("phantom-write", at, f"was refused, but is at offset {at}")
+                elif at >= 0 and not self.is_counted:
+                    self.verdict.unknown_written += 1
+            elif at < 0 and self._is_expired(acked_at):
+                self.verdict.expired += not self.is_counted
+            elif at < 0:
+                flags[sequence] |= LOST
+                how = "sent" if self.acks == 0 else "acknowledged"
+                how += f" with offset {acked_at}" if acked_at >= 0 else ""
+                add("lost-write", acked_at, f"was {how}, but is missing")
+            else:
                 if at < last:
                     flags[sequence] |= REORDERED
-                    self.verdict.add(
-                        "reordering",
-                        lambda sequence=sequence, at=at, last=last: (  # type: ignore[misc]
-                            f"{where}: record {sequence} of key {key} at offset {at}, but the one"
-                            f" before it at offset {last}"
-                        ),
-                        here.at(at, sends.settled_ms[sequence]),
-                    )
+                    add("reordering", at, f"at offset {at}, but the one before it at offset {last}")
                 last = max(last, at)
                 # With acks=1, a new leader may give the offset of an acknowledged record to another
                 # one. If a producer is not idempotent, the acknowledgement may have the offset of
                 # the second copy of a duplicate.
                 if self.acks == -1 and acked_at >= 0 and acked_at != at:
                     index = acked_at - self.begin
-                    if 0 <= index < len(held) and held[index] == token_of(stream, sequence):
-                        continue
-                    self.verdict.add(
-                        "inconsistent-offsets",
-                        lambda sequence=sequence, acked_at=acked_at, at=at: (  # type: ignore[misc]
-                            f"{where}: record {sequence} of key {key} acknowledged with offset"
-                            f" {acked_at}, but is at {at}"
-                        ),
-                        here.at(at, sends.settled_ms[sequence]),
-                    )
-            elif at >= 0:
-                if outcome == FAIL:
-                    self.verdict.add(
-                        "phantom-write",
-                        lambda sequence=sequence, at=at: (  # type: ignore[misc]
-                            f"{where}: record {sequence} of key {key} was refused, but is at"
-                            f" offset {at}"
-                        ),
-                        here.at(at, sends.settled_ms[sequence]),
-                    )
-                elif not self.is_counted:
-                    self.verdict.unknown_written += 1
+                    if not 0 <= index < len(held) or held[index] != token_of(stream, sequence):
+                        what = f"acknowledged with offset {acked_at}, but is at {at}"
+                        add("inconsistent-offsets", at, what)
 
     def _is_expired(self, acked_at: int) -> bool:
         """Whether retention may have deleted a record that was acknowledged with this offset."""
         return acked_at < self.log_start if acked_at >= 0 else self.log_start > self.begin
 
-    def _told(self, acked_at: int) -> str:
-        how = "sent" if self.acks == 0 else "acknowledged"
-        return f"{how} with offset {acked_at}" if acked_at >= 0 else how
-
     # --- received records
 
-    def polls(self, seen: Seen, *, is_drained: bool) -> None:
+    def check_polls(self, seen: Seen, *, is_drained: bool) -> None:
         describe = self.workload.describe
-        add = self.verdict.add
-        jumps(self.verdict, self.workload, self.tp, seen)
+
+        def add(name: str, offset: int, text: str) -> None:
+            self.verdict.add(name, text, Place(self.tp.partition, offset))
+
+        check_jumps(self.verdict, self.workload, self.tp, seen)
         held = self.held
         if held is None:
             return
@@ -396,13 +352,7 @@ class _Partition:
             first = max(note.expected, self.begin, self.log_start)
             for offset in range(first, min(note.offset, self.begin + len(held))):
                 if held[offset - self.begin] != EMPTY:
-                    add(
-                        "poll-skip",
-                        lambda note=note, offset=offset: (  # type: ignore[misc]
-                            f"{note.reader} did not receive {self.tp}@{offset}"
-                        ),
-                        Place(self.tp.partition, offset),
-                    )
+                    add("poll-skip", offset, f"{note.reader} did not receive {self.tp}@{offset}")
         skipped = max(self.log_start - self.begin, 0)
         # A replica that is not in sync may end before records that readers received from others.
         end = max(len(held), len(seen.tokens)) if self.equal else len(held)
@@ -413,22 +363,14 @@ class _Partition:
                 continue
             offset = index + self.begin
             if received != EMPTY:
-                add(
-                    "inconsistent-offsets",
-                    lambda offset=offset, there=there, received=received: (  # type: ignore[misc]
-                        f"{self.tp}@{offset}: readers received {describe(received)}, but broker"
-                        f" {self.first_broker} has {describe(there)}"
-                    ),
-                    Place(self.tp.partition, offset),
+                text = (
+                    f"{self.tp}@{offset}: readers received {describe(received)}, but broker"
+                    f" {self.first_broker} has {describe(there)}"
                 )
+                add("inconsistent-offsets", offset, text)
             elif is_drained and not seen.is_cut and there >= 0:
-                add(
-                    "unseen",
-                    lambda offset=offset, there=there: (  # type: ignore[misc]
-                        f"{describe(there)} at {self.tp}@{offset} was received by no reader"
-                    ),
-                    Place(self.tp.partition, offset),
-                )
+                text = f"{describe(there)} at {self.tp}@{offset} was received by no reader"
+                add("unseen", offset, text)
 
     def close(self) -> None:
         for flags in self.flags.values():

@@ -57,8 +57,7 @@ def check(
     outcomes: Counter[str] = Counter()
 
     def add(name: str, partition: int, offset: int) -> None:
-        verdict.add(name, lambda: f"{topic}-{partition}@{offset} {WORDS[name]}",
-                    Place(partition, offset))  # fmt: skip
+        verdict.add(name, f"{topic}-{partition}@{offset} {WORDS[name]}", Place(partition, offset))
 
     for partition, (own, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
         begin = own.begin_offset

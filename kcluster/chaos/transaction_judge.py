@@ -19,12 +19,13 @@ from array import array
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kcluster.chaos.judge import LOST, jumps
+from kcluster.chaos.judge import LOST, check_jumps
 from kcluster.chaos.ledger import OK, UNKNOWN
 from kcluster.chaos.report import TransactionCounts
 from kcluster.chaos.seen import Seen
 from kcluster.chaos.verdict import Place, Verdict
 from kcluster.chaos.workload import Workload, sequence_of, stream_of, token_of
+from kcluster.check.anomalies import EXAMPLES_MAX
 from kcluster.model import TopicPartition
 
 ABORTED = 2
@@ -76,7 +77,7 @@ def check(
     lost: set[int] = set()
     for reading in readings:
         case = _Reading(verdict, workload, histories, reading)
-        case.take()
+        case.check_records()
         if reading.is_drained:
             kept = [
                 partition
@@ -108,39 +109,29 @@ class _Reading:
         }
         """For each sent record, by stream: 1 if it was received."""
 
-    def take(self) -> None:
+    def check_records(self) -> None:
         """Check each received record on its own."""
         workload, who = self._workload, self._reading.who
         for partition, seen in enumerate(self._reading.seen):
             tp = TopicPartition(workload.topic, partition)
-            jumps(self._verdict, workload, tp, seen)
+            check_jumps(self._verdict, workload, tp, seen)
             for offset, token in enumerate(seen.tokens, seen.begin_offset):
                 if token < 0:
                     continue
                 stream, sequence = stream_of(token), sequence_of(token)
                 received = self._received[stream]
                 if sequence >= len(received):
-                    self._verdict.add(
-                        "foreign-write",
-                        lambda token=token, tp=tp, offset=offset: (  # type: ignore[misc]
-                            f"{who} received {workload.describe(token)} at {tp}@{offset}, which was"
-                            " never sent"
-                        ),
-                        Place(partition, offset),
-                    )
-                    continue
-                received[sequence] = 1
-                writer = stream // workload.partitions
-                number = self._histories[writer].transactions[partition][sequence]
-                if self._histories[writer].outcomes[number] == ABORTED:
-                    self._verdict.add(
-                        "aborted-read",
-                        lambda token=token, tp=tp, offset=offset, number=number, writer=writer: (  # type: ignore[misc]
-                            f"{who} received {workload.describe(token)} at {tp}@{offset}, but"
-                            f" transaction {number} of writer-{writer} was aborted"
-                        ),
-                        Place(partition, offset),
-                    )
+                    name, why = "foreign-write", "which was never sent"
+                else:
+                    received[sequence] = 1
+                    writer = stream // workload.partitions
+                    number = self._histories[writer].transactions[partition][sequence]
+                    if self._histories[writer].outcomes[number] != ABORTED:
+                        continue
+                    name = "aborted-read"
+                    why = f"but transaction {number} of writer-{writer} was aborted"
+                text = f"{who} received {workload.describe(token)} at {tp}@{offset}, {why}"
+                self._verdict.add(name, text, Place(partition, offset))
 
     def find_missing(self, partitions: Sequence[int]) -> set[int]:
         """Check that each transaction was received in full, or not at all if it is not known to be
@@ -155,21 +146,19 @@ class _Reading:
                 ):
                     (visible if is_received else hidden)[number] = 1
                     if not is_received and history.outcomes[number] == OK:
-                        missing.add(token_of(stream, sequence))
-                        self._verdict.add(
-                            "unseen",
-                            lambda stream=stream, sequence=sequence: (  # type: ignore[misc]
-                                f"{self._workload.describe(token_of(stream, sequence))} was"
-                                f" committed, but {self._reading.who} did not receive it"
-                            ),
-                            Place(partition),
+                        token = token_of(stream, sequence)
+                        missing.add(token)
+                        text = (
+                            f"{self._workload.describe(token)} was committed, but"
+                            f" {self._reading.who} did not receive it"
                         )
+                        self._verdict.add("unseen", text, Place(partition))
             for number, outcome in enumerate(history.outcomes):
                 if outcome != ABORTED and visible[number] and hidden[number]:
-                    self._verdict.add(
-                        "partial-commit",
-                        lambda writer=writer, number=number: self._describe(writer, number),  # type: ignore[misc]
-                    )
+                    # A description reads the whole history, so only the examples get one.
+                    count = self._verdict.anomalies.counts.get("partial-commit", 0)
+                    text = self._describe(writer, number) if count < EXAMPLES_MAX else ""
+                    self._verdict.add("partial-commit", text)
         return missing
 
     def _describe(self, writer: int, number: int) -> str:

@@ -5,11 +5,10 @@ A `Run` stands for records at neighbouring offsets, so thousands of lost records
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from kcluster.check.anomalies import EXAMPLES_MAX, Anomalies
+from kcluster.check.anomalies import Anomalies
 
 RUNS_MAX: Final = 100_000
 """Maximum number of runs. Further anomalies are counted, but their places are not kept."""
@@ -67,15 +66,10 @@ class Verdict:
     """Acknowledged records below the log start, which retention has deleted."""
     _runs: int = 0
 
-    def add(self, name: str, example: Callable[[], str], place: Place = Place()) -> None:  # noqa: B008 - immutable
-        """Count an anomaly. `example` is called only if more examples are needed."""
-        is_wanted = self.anomalies.counts.get(name, 0) < EXAMPLES_MAX
-        self.anomalies.add(name, example() if is_wanted else "")
+    def add(self, name: str, example: str, place: Place = Place()) -> None:  # noqa: B008 - immutable
+        self.anomalies.add(name, example)
         partition, offset, brokers, at_ms, first_copy = place
-        key = name, partition, brokers
-        runs = self.runs.get(key)
-        if runs is None:
-            runs = self.runs[key] = []
+        runs = self.runs.setdefault((name, partition, brokers), [])
         last = runs[-1] if runs else None
         if last is not None and offset in (last.last_offset + 1, -1):
             last.last_offset = offset

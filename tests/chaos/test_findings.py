@@ -38,7 +38,7 @@ class Case:
 
     def lose(self, offsets: range, at_ms: int, brokers: tuple[int, ...] = ()) -> None:
         for offset in offsets:
-            self.verdict.add("lost-write", lambda: "", Place(0, offset, brokers, at_ms))
+            self.verdict.add("lost-write", "", Place(0, offset, brokers, at_ms))
 
     def find(self, *faults: Fault) -> list[Finding]:
         return findings.find(
@@ -73,7 +73,7 @@ def test_what_readers_notice_of_an_unclean_election_has_the_same_cause() -> None
     case.elect(5_000, 1, 3, 1, 812, "unclean")
     case.elect(9_000, 3, 1, 2, 2_000, "unclean")
     for offset in (500, 820, 2_000):
-        case.verdict.add("nonmonotonic-poll", lambda: "", Place(0, offset))
+        case.verdict.add("nonmonotonic-poll", "", Place(0, offset))
     assert [(each.first_offset, each.causes[0]) for each in case.find()] == [
         (500, UNKNOWN),
         (820, "broker 3 was elected without being in sync (epoch 0 to 1)"),
@@ -141,7 +141,7 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
 
 def test_all_faults_that_may_have_held_up_an_answer_are_named() -> None:
     case = Case()
-    case.verdict.add("duplicate", lambda: "", Place(0, 300, (), 5_000, 290))
+    case.verdict.add("duplicate", "", Place(0, 300, (), 5_000, 290))
     [finding] = case.find(
         Fault("request Produce", "fails", 1_000, None), Fault("request Fetch", "fails", 2_000, None)
     )
@@ -202,7 +202,7 @@ def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> Non
     case = Case()
     case.elect(5_000, 1, 3, 1, 812)
     for offset, first_copy in ((812, 811), (300, 290)):
-        case.verdict.add("duplicate", lambda: "", Place(0, offset, (), 5_100, first_copy))
+        case.verdict.add("duplicate", "", Place(0, offset, (), 5_100, first_copy))
     assert [finding.causes[0] for finding in case.find()] == [
         "the producer is not idempotent, and sent them again because the first answer was late",
         "the producer is not idempotent, and sent them again when broker 3 led (epoch 0 to 1)",
@@ -213,7 +213,7 @@ def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> Non
 
 def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_answer() -> None:
     case = Case()
-    case.verdict.add("duplicate", lambda: "", Place(0, 300, (), 50_000, 290))
+    case.verdict.add("duplicate", "", Place(0, 300, (), 50_000, 290))
     faults = [
         Fault("broker 2", "paused", 1_000, 2_000),
         Fault("request Produce", "never answers", 40_000, 41_000),

@@ -18,7 +18,7 @@ def report(
     meter.give_up(2, "REQUEST_TIMED_OUT", is_refused=False)
     verdict = Verdict(lost=lost)
     for name in names:
-        verdict.add(name, lambda: "an example")
+        verdict.add(name, "an example")
     settings = LoadSettings("c", "load", "run", acks, acks == -1, 1, 0, None, 1000, 100, 1, 2.0)
     replicas = [ReplicaReport(0, 1, True, True, 8, end_offset, "")]
     return make_report(settings, meter, verdict, replicas, [], 0, is_settled=is_settled)
