@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from kcluster.chaos.faults import Fault
 from kcluster.chaos.marks import ANOMALY
 from kcluster.chaos.markup import text
 from kcluster.chaos.report import Course, Report
-from kcluster.chaos.waits import Wait
+from kcluster.chaos.wording import outages
 from kcluster.observe.process_history import duration
 
 WIDTH: Final = 1000
@@ -127,10 +127,9 @@ class _Chart:
         yield f'<path class="slow" d="{self._steps(samples.p99_ms, latency_y)}"/>'
         yield f'<path class="median" d="{self._steps(samples.p50_ms, latency_y)}"/>'
 
-    def _steps(self, values: Sequence[float | None], y: object) -> str:
+    def _steps(self, values: Sequence[float | None], y: Callable[[float], float]) -> str:
         """A line with one level part for each interval. It is interrupted where there is no
         value."""
-        assert callable(y)
         interval_ms = self._course.samples.interval_ms
         parts, is_drawn = [], False
         for number, value in enumerate(values):
@@ -147,13 +146,12 @@ class _Chart:
     def _rows(self) -> Iterator[str]:
         report, course = self._report, self._course
         self._bottom += 8
-        for who, outage in (
-            ("writers waited", report.writers_waited),
-            ("readers waited", report.readers_waited),
-        ):
-            if outage is not None:
-                yield from self._row(who)
-                yield from (self._bar("wait", *_span(wait), who) for wait in outage.waits)
+        for who, outage in outages(report):
+            label = f"{who} waited"
+            yield from self._row(label)
+            yield from (
+                self._bar("wait", wait.begin_ms, wait.end_ms, label) for wait in outage.waits
+            )
         if any(mark.type == ANOMALY for mark in course.marks):
             yield from self._marks("anomalies", ANOMALY)
         for subject, faults in _by_subject(course.faults):
@@ -163,7 +161,8 @@ class _Chart:
                 what = f"{fault.subject} {fault.text}"
                 if fault.times > 1:
                     what += f", and {fault.times - 1} more"
-                yield self._bar("fault", fault.begin_ms, end_ms, what, fault.text.split(":")[0])
+                label = "down" if fault.kind == "down" else fault.text
+                yield self._bar("fault", fault.begin_ms, end_ms, what, label)
         yield from self._marks("elections", "election")
         yield from self._marks("in-sync replicas", "isr")
 
@@ -226,10 +225,6 @@ class _Chart:
                 f'<text class="axis note" x="{x}" y="{bottom + 28}">'
                 f"{time.strftime('%H:%M:%S', wall)}</text>"
             )
-
-
-def _span(wait: Wait) -> tuple[int, int]:
-    return wait.begin_ms, wait.end_ms
 
 
 def _by_subject(faults: Sequence[Fault]) -> list[tuple[str, list[Fault]]]:

@@ -37,6 +37,11 @@ class Fault(msgspec.Struct, frozen=True):
     """None if it had not ended when the load ended."""
     times: int = 1
     """How many faults of the same subject it stands for."""
+    kind: str = ""
+    """down, paused, clock, or the kind of a `kcluster fault`, such as link. Earlier releases did
+    not store this and `target`."""
+    target: str = ""
+    """The id of a broker, "coordinator", or the target of a `kcluster fault`, such as 1-2."""
 
 
 def faults_during(
@@ -45,14 +50,14 @@ def faults_during(
     """Processes that did not run, and faults that commands have set. `begun_ms` is the beginning of
     the load by the wall clock, and `until_ms` its end in ms after that."""
     histories = ProcessHistories(clock)
-    open_: dict[tuple[str, int], Fault] = {}
+    open_: dict[object, Fault] = {}
     found: list[Fault] = []
 
-    def begin(kind: str, id: int, subject: str, text: str) -> None:
-        open_.setdefault((kind, id), Fault(subject, text, event.at_ms - begun_ms, None))
+    def begin(key: tuple[str, int], subject: str, text: str, kind: str, target: str = "") -> None:
+        open_.setdefault(key, Fault(subject, text, event.at_ms - begun_ms, None, 1, kind, target))
 
-    def end(kind: str, id: int) -> None:
-        fault = open_.pop((kind, id), None)
+    def end(*key: object) -> None:
+        fault = open_.pop(key, None)
         if fault is not None and event.at_ms >= begun_ms:
             found.append(msgspec.structs.replace(fault, end_ms=event.at_ms - begun_ms))
 
@@ -61,23 +66,24 @@ def faults_during(
             break
         histories.apply(event)
         id = event.broker
-        name = "coordinator" if id == COORDINATOR else f"broker {id}"
+        process = "coordinator" if id == COORDINATOR else str(id)
+        name = process if id == COORDINATOR else f"broker {id}"
         match e.trace_of(event):
             case e.Died():
                 end("paused", id)
-                begin("down", id, name, f"down: {histories.end(id)}")
+                begin(("down", id), name, f"down: {histories.end(id)}", "down", process)
             case e.Ready() | e.Removed():
                 end("down", id)
             case e.Paused():
-                begin("paused", id, name, "paused")
+                begin(("paused", id), name, "paused", "paused", process)
             case e.Resumed():
                 end("paused", id)
             case e.FaultSet(number, kind, target, effect):
-                begin("fault", number, f"{kind} {target}", effect)
+                begin(("fault", number), f"{kind} {target}", effect, kind, target)
             case e.FaultHealed(number) | e.FaultEnded(number):
                 end("fault", number)
             case ClockAdvanced():
-                begin("clock", event.seq, "clock", event.text)
+                begin(("clock", event.seq), "clock", event.text, "clock")
                 end("clock", event.seq)
     found += open_.values()
     found.sort(key=lambda fault: fault.begin_ms)

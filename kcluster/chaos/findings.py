@@ -252,12 +252,11 @@ class _Causes:
         old one. Those that have caused the election are left out, because its causes name them."""
         elected_ms, old = begun.at_ms - self._begun_ms, begun.leader_before
         for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
-            kind, _, target = fault.subject.partition(" ")
-            if part := parse_fault(kind, target):
+            if part := parse_fault(fault.kind, fault.target):
                 pairs = (begun.leader, old), (old, COORDINATOR)
                 is_cause = any(holds_up(part, fault.text, *pair) for pair in pairs)
             else:
-                is_cause = fault.subject == f"broker {begun.leader}"
+                is_cause = fault.kind in ("down", "paused") and fault.target == str(begun.leader)
             if is_cause and not any(_named([fault]) in cause for cause in begun.causes):
                 yield fault
 

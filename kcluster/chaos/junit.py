@@ -9,8 +9,9 @@ a further case, which fails unless it ended with 0.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from kcluster.chaos.findings import OF_SHARE_GROUPS
 from kcluster.chaos.markup import text
@@ -50,28 +51,35 @@ COMPLETE: Final = "everything could be checked"
 PROGRAM: Final = "the program ends with exit code 0"
 
 
+class _Case(NamedTuple):
+    title: str
+    outcome: str
+    """The name of the element for `lines`."""
+    lines: list[str]
+    """Without lines, the case has passed."""
+
+
 def document(report: Report) -> str:
     cases = [*_cases(report)]
-    failures = sum("<failure" in case for case in cases)
-    errors = sum("<error" in case for case in cases)
-    skipped = sum("<skipped" in case for case in cases)
+    outcomes = Counter(case.outcome for case in cases if case.lines)
+    failures, errors, skipped = outcomes["failure"], outcomes["error"], outcomes["skipped"]
     seconds = f"{report.load.seconds:.3f}"
     counts = f'tests="{len(cases)}" failures="{failures}" errors="{errors}" time="{seconds}"'
     lines = [
         '<?xml version="1.0" encoding="UTF-8"?>',
         f'<testsuites name="kcluster" {counts}>',
         f'<testsuite name="{text(report.load.topic)}" {counts} skipped="{skipped}">',
-        *cases,
+        *(_element(report, case) for case in cases),
         "</testsuite>",
         "</testsuites>",
     ]
     return "\n".join(lines)
 
 
-def _cases(report: Report) -> Iterator[str]:
+def _cases(report: Report) -> Iterator[_Case]:
     if struck := faults_struck(report):
         outcome = "skipped" if warning(report) else "system-out"
-        yield _case(report, FAULTS, "failure" if report.lacks_faults else outcome, [struck])
+        yield _Case(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
@@ -83,18 +91,18 @@ def _cases(report: Report) -> Iterator[str]:
                 anomaly.is_promised or (name == "lost-write" and report.verdict == "lost")
             ):
                 lines += [heading(name, anomaly, report), *details(name, anomaly, report)]
-        yield _case(report, title, "failure", lines)
+        yield _Case(title, "failure", lines)
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []
-    yield _case(report, COMPLETE, "error", lines)
+    yield _Case(COMPLETE, "error", lines)
     if (code := report.program_exit_code) is not None:
-        yield _case(report, PROGRAM, "failure", [end_of_program(code)] if code else [])
+        yield _Case(PROGRAM, "failure", [end_of_program(code)] if code else [])
     elif report.has_program:
-        yield _case(report, PROGRAM, "skipped", [end_of_program(None)])
+        yield _Case(PROGRAM, "skipped", [end_of_program(None)])
 
 
-def _case(report: Report, title: str, outcome: str, lines: list[str]) -> str:
-    """`outcome` names the element for `lines`. Without lines, the case has passed."""
+def _element(report: Report, case: _Case) -> str:
+    title, outcome, lines = case
     begin = f'<testcase classname="kcluster.{text(report.load.topic)}" name="{text(title)}"'
     if not lines:
         return f"{begin}/>"

@@ -20,6 +20,7 @@ from kcluster.chaos.wording import (
     faults_struck,
     heading,
     in_order,
+    outages,
     share_outcomes,
     warning,
 )
@@ -87,9 +88,9 @@ svg .anomaly{stroke:var(--bad);stroke-width:3}
 
 
 def document(report: Report) -> str:
-    title = TITLES.get(report.verdict, report.verdict)
+    title, style = TITLES.get(report.verdict, report.verdict), report.verdict
     if report.verdict == "ok" and warning(report):
-        title = "No fault struck"
+        title, style = "No fault struck", "untested"
     return "\n".join(
         [
             "<!doctype html>",
@@ -99,7 +100,7 @@ def document(report: Report) -> str:
             '<meta name="viewport" content="width=device-width">',
             f"<title>{text(title)}: {text(report.load.topic)}</title>",
             f"<style>{STYLE}</style></head><body>",
-            *_summary(report, title),
+            *_summary(report, title, style),
             *_anomalies(report),
             *(_time_line(report, report.course) if report.course is not None else ()),
             *_rest(report),
@@ -108,10 +109,9 @@ def document(report: Report) -> str:
     )
 
 
-def _summary(report: Report, title: str) -> Iterator[str]:
+def _summary(report: Report, title: str, style: str) -> Iterator[str]:
     load, sentence = report.load, conclusion(report)
-    is_untested = report.verdict == "ok" and warning(report)
-    yield f'<header class="{"untested" if is_untested else text(report.verdict)}">'
+    yield f'<header class="{text(style)}">'
     if warning(report):
         yield f'<p class="warning">Warning: {text(warning(report))}.</p>'
     elif struck := faults_struck(report):
@@ -142,14 +142,10 @@ def _summary(report: Report, title: str) -> Iterator[str]:
             duration(report.p50_ms),
             f"99 % within {duration(report.p99_ms)}",
         )
-    for who, outage in (("writers", report.writers_waited), ("readers", report.readers_waited)):
-        if outage is not None:
-            yield _figure(
-                f"{who} waited", duration(outage.total_ms) if outage.times else "0 ms",
-                f"{outage.times:,} times, at most {duration(outage.longest_ms)}"
-                if outage.times > 1
-                else "",
-            )  # fmt: skip
+    for who, outage in outages(report):
+        total = duration(outage.total_ms) if outage.times else "0 ms"
+        note = f"{outage.times:,} times, at most {duration(outage.longest_ms)}"
+        yield _figure(f"{who} waited", total, note if outage.times > 1 else "")
     if (code := report.program_exit_code) is not None:
         yield _figure("exit code of the program", str(code), is_bad=code != 0)
     yield "</dl>"
@@ -169,7 +165,7 @@ def _anomalies(report: Report) -> Iterator[str]:
         yield f"<h3>{text(heading(name, anomaly, report))}</h3>"
         findings = [finding for finding in report.findings if finding.anomaly == name]
         if not findings:
-            yield from _table(("example",), [(text(example),) for example in anomaly.examples])
+            yield from _table(("example",), [(example,) for example in anomaly.examples])
             continue
         yield from _places(findings[:OPEN_MAX])
         if others := findings[OPEN_MAX:]:
@@ -179,11 +175,8 @@ def _anomalies(report: Report) -> Iterator[str]:
 
 
 def _places(findings: Iterable[Finding]) -> Iterator[str]:
-    rows = []
-    for finding in findings:
-        causes = "".join(f"<li>{text(cause)}" for cause in finding.causes)
-        rows.append((text(finding.text), f"<ol>{causes}</ol>"))
-    yield from _table(("what", "cause, the nearest first"), rows)
+    rows = [(finding.text, finding.causes) for finding in findings]
+    return _table(("what", "cause, the nearest first"), rows)
 
 
 def _time_line(report: Report, course: Course) -> Iterator[str]:
@@ -192,17 +185,11 @@ def _time_line(report: Report, course: Course) -> Iterator[str]:
     if course.faults:
         count = sum(fault.times for fault in course.faults)
         yield f"<details><summary>{counted(count, 'time')} when something was broken</summary>"
-        yield from _table(
-            ("from", "to", "what", "", "times"),
-            [
-                (
-                    _second(fault.begin_ms), _second(fault.end_ms), text(fault.subject),
-                    text(fault.text),
-                    f"{fault.times:,}",
-                )
-                for fault in course.faults
-            ],
-        )  # fmt: skip
+        rows = [
+            (*map(_second, (one.begin_ms, one.end_ms)), one.subject, one.text, f"{one.times:,}")
+            for one in course.faults
+        ]
+        yield from _table(("from", "to", "what", "", "times"), rows)
         yield "</details>"
     reactions = [mark for mark in course.marks if mark.type in REACTIONS]
     if reactions:
@@ -211,7 +198,7 @@ def _time_line(report: Report, course: Course) -> Iterator[str]:
         yield f"{counted(events, 'election')} and changes of in-sync replicas</summary>"
         yield from _table(
             ("at", "what", "similar ones at that time"),
-            [(_second(each.at_ms), text(each.text), f"{each.events - 1:,}") for each in reactions],
+            [(_second(each.at_ms), each.text, f"{each.events - 1:,}") for each in reactions],
         )
         yield "</details>"
 
@@ -220,10 +207,10 @@ def _rest(report: Report) -> Iterator[str]:
     if report.errors:
         yield "<h2>Records that were not acknowledged</h2>"
         rows = sorted(report.errors.items(), key=lambda item: -item[1])
-        yield from _table(("error", "records"), [(text(name), f"{n:,}") for name, n in rows])
+        yield from _table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
     if report.notes:
         yield "<h2>Notes</h2>"
-        yield from _table(("",), [(text(note),) for note in report.notes])
+        yield from _table(("",), [(note,) for note in report.notes])
     if report.command:
         yield f"<h2>To repeat it</h2><p><code>{text(report.command)}</code></p>"
 
@@ -232,14 +219,20 @@ def _second(at_ms: int | None) -> str:
     return "" if at_ms is None else f"{at_ms / 1000:,.3f} s"
 
 
-def _table(columns: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[str]:
-    """A table with the first rows. The cells are HTML already."""
+def _table(columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]) -> Iterator[str]:
+    """A table with the first rows."""
     kept = [*rows]
     yield "<table>"
     if any(columns):
         yield "<tr>" + "".join(f"<th>{text(column)}</th>" for column in columns) + "</tr>"
     for row in kept[:ROWS_MAX]:
-        yield "<tr>" + "".join(f"<td>{cell}</td>" for cell in row) + "</tr>"
+        yield "<tr>" + "".join(f"<td>{_cell(cell)}</td>" for cell in row) + "</tr>"
     yield "</table>"
     if len(kept) > ROWS_MAX:
         yield f'<p class="soft">and {len(kept) - ROWS_MAX:,} more</p>'
+
+
+def _cell(content: str | list[str]) -> str:
+    if isinstance(content, str):
+        return text(content)
+    return "<ol>" + "".join(f"<li>{text(item)}" for item in content) + "</ol>"

@@ -95,7 +95,7 @@ def random_seed() -> int:
 
 
 def run_scenario(
-    options: ScenarioOptions, on_progress: Callable[[Progress], object], interrupts: Interrupts
+    options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
 ) -> Report:
     """Run the scenario, repair the cluster, and return the report, which is also stored for
     `kcluster chaos report`. Raises UsageError when the run cannot begin."""
@@ -147,7 +147,7 @@ def run_scenario(
 
 
 def run_scenario_to_json(
-    options: ScenarioOptions, on_progress: Callable[[Progress], object], interrupts: Interrupts
+    options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
 ) -> dict[str, object]:
     """Like `run_scenario`, but return the report in the plain values of its JSON output."""
     fields: dict[str, object] = msgspec.to_builtins(
@@ -221,7 +221,7 @@ def with_program(report: Report, code: int | None, topics: list[str], damage: li
 
 
 def _check_program_topics(
-    cluster: Cluster, on_progress: Callable[[Progress], object]
+    cluster: Cluster, on_progress: Callable[[Progress], None]
 ) -> tuple[list[str], list[str]]:
     """Return the topics of the program, and where their replicas are damaged or differ."""
     topics = {partition.topic for partition in cluster.status().partitions}

@@ -131,6 +131,12 @@ def details(name: str, anomaly: AnomalyReport, report: Report) -> Iterator[str]:
         yield from anomaly.examples
 
 
+def outages(report: Report) -> list[tuple[str, Outage]]:
+    """The times without service of the writers and of the readers, as far as they are known."""
+    both = ("writers", report.writers_waited), ("readers", report.readers_waited)
+    return [(who, outage) for who, outage in both if outage is not None]
+
+
 def waited(outage: Outage) -> str:
     """The time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
     if not outage.times:

@@ -135,9 +135,8 @@ def print_report(report: Report) -> None:
             f"longest time without an acknowledgement: {report.longest_gap_ms:,.0f} ms; in a single"
             f" partition {report.longest_partition_gap_ms:,.0f} ms"
         )
-    for who, outage in (("writers", report.writers_waited), ("readers", report.readers_waited)):
-        if outage is not None:
-            output.data(f"time without service for {who}: {wording.waited(outage)}")
+    for who, outage in wording.outages(report):
+        output.data(f"time without service for {who}: {wording.waited(outage)}")
     if load.readers:
         output.data(
             f"read {counted(report.polled, 'record')}, {report.repeated:,} of them repeatedly"

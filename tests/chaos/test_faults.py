@@ -20,8 +20,16 @@ def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
     journal.asked(3_000, COORDINATOR)
     journal.died(3_010, COORDINATOR, "stopped")
     assert faults(journal) == [
-        Fault("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200),
-        Fault("coordinator", "down: stopped by stop-broker or restart", 3_010, None),
+        Fault("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200, 1, "down", "2"),
+        Fault(
+            "coordinator",
+            "down: stopped by stop-broker or restart",
+            3_010,
+            None,
+            1,
+            "down",
+            "coordinator",
+        ),
     ]
 
 
@@ -59,7 +67,7 @@ def test_faults_that_commands_set_have_their_own_spans() -> None:
     fields = {"fault": 4, "kind": "link", "target": "1-2", "effect": "drops all messages"}
     for at, event in ((100, "FaultSet"), (900, "FaultHealed")):
         journal._did(at, "chaos", event, "", -1, fields)  # type: ignore[arg-type]
-    assert faults(journal) == [Fault("link 1-2", "drops all messages", 100, 900)]
+    assert faults(journal) == [Fault("link 1-2", "drops all messages", 100, 900, 1, "link", "1-2")]
 
 
 def test_a_moved_clock_is_listed_at_its_moment() -> None:

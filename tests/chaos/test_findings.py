@@ -14,6 +14,11 @@ ONE = Producer(1, is_idempotent=False)
 ALL = Producer(-1, is_idempotent=True)
 
 
+def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> Fault:
+    kind, target = subject.split()
+    return Fault(subject, text, begin_ms, end_ms, 1, text if kind == "broker" else kind, target)
+
+
 class Case:
     """A load that began at noon, on a partition that broker 1 leads."""
 
@@ -106,7 +111,7 @@ def test_a_leader_that_did_not_know_of_its_successor_is_named() -> None:
     case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
     case.lose(range(800, 810), 4_900)
     case.lose(range(810, 900), 7_000)
-    [finding] = case.find(Fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    [finding] = case.find(fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
     assert finding.causes == [
         "broker 3 was elected (epoch 0 to 1) with a log that ended at offset 800 (link"
         " 1/2,3,coordinator drops all messages); broker 1 still took records; the producer used"
@@ -121,7 +126,7 @@ def test_a_cut_link_is_named_although_it_ended_before_the_last_acknowledgement()
     case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
     case.lose(range(800, 810), 4_900)
     case.lose(range(810, 900), 9_400)
-    [finding] = case.find(Fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    [finding] = case.find(fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
     assert "(link 1/2,3,coordinator drops all messages)" in finding.causes[0]
 
 
@@ -130,11 +135,11 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
     case.elect(5_000, 1, 3, 1, 800)
     case.lose(range(800, 810), 4_500)
     [finding] = case.find(
-        Fault("link 1-3", "ended earlier", 1_000, 2_000),
-        Fault("link 2-3", "is between others", 4_000, None),
-        Fault("disk 3", "delays writes", 4_000, None),
-        Fault("broker 2", "paused", 4_000, 4_995),
-        Fault("broker 3", "paused", 4_000, 4_995),
+        fault("link 1-3", "ended earlier", 1_000, 2_000),
+        fault("link 2-3", "is between others", 4_000, None),
+        fault("disk 3", "delays writes", 4_000, None),
+        fault("broker 2", "paused", 4_000, 4_995),
+        fault("broker 3", "paused", 4_000, 4_995),
     )
     assert "ended at offset 800 (disk 3 delays writes; broker 3 paused);" in finding.causes[0]
 
@@ -143,7 +148,7 @@ def test_all_faults_that_may_have_held_up_an_answer_are_named() -> None:
     case = Case()
     case.verdict.add("duplicate", "", Place(0, 300, (), 5_000, 290))
     [finding] = case.find(
-        Fault("request Produce", "fails", 1_000, None), Fault("request Fetch", "fails", 2_000, None)
+        fault("request Produce", "fails", 1_000, None), fault("request Fetch", "fails", 2_000, None)
     )
     assert finding.causes[-1] == "request Produce fails; request Fetch fails"
 
@@ -215,9 +220,9 @@ def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_answer() -
     case = Case()
     case.verdict.add("duplicate", "", Place(0, 300, (), 50_000, 290))
     faults = [
-        Fault("broker 2", "paused", 1_000, 2_000),
-        Fault("request Produce", "never answers", 40_000, 41_000),
-        Fault("broker 3", "paused", 60_000, None),
+        fault("broker 2", "paused", 1_000, 2_000),
+        fault("request Produce", "never answers", 40_000, 41_000),
+        fault("broker 3", "paused", 60_000, None),
     ]
     [finding] = case.find(*faults)
     assert finding.causes[1:] == ["request Produce never answers"]
