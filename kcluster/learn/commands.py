@@ -26,6 +26,7 @@ from collections.abc import Callable, Sequence
 from typing import IO, Final
 
 from kcluster import interpreter
+from kcluster.chaos.published import loads_of
 from kcluster.command_hints import typed
 from kcluster.learn.conditions import Ended, Printed, begins
 
@@ -162,13 +163,12 @@ class Commands:
             if command.endswith(" &"):
                 self._start(functools.partial(self._carry_out, [command.removesuffix(" &")]))
                 continue
-            code = self._run(command)
-            self._add(Ended(command, code))
-            if code or self._is_closed:
+            ended = self._run(command)
+            self._add(ended)
+            if ended.exit_code or self._is_closed:
                 return
 
-    def _run(self, command: str) -> int:
-        """Returns its exit code."""
+    def _run(self, command: str) -> Ended:
         if found := KILL.fullmatch(command):
             process = self._newest(found[2])
             if process is None:
@@ -176,9 +176,9 @@ class Commands:
                     f"{found[2]!r} is not running; the step that starts it has to be done again"
                 )
                 self._add(Printed(command, problem, is_note=True))
-                return 1
+                return Ended(command, 1)
             process.send_signal(SIGNALS[found[1]])
-            return 0
+            return Ended(command, 0)
         numbers, _, rest = command.rpartition(" | ")
         source: subprocess.Popen[bytes] | None = None
         with contextlib.ExitStack() as stack:
@@ -191,7 +191,7 @@ class Commands:
                 lines = source.stdout
             with self._lock:
                 if self._is_closed:
-                    return -1
+                    return Ended(command, -1)
                 process = subprocess.Popen(
                     interpreter.command(*self._module(rest)),
                     env=self._environment, stdin=lines, stdout=subprocess.PIPE,
@@ -213,7 +213,8 @@ class Commands:
             code = process.wait()
         with self._lock:
             del self._running[process]
-        return code
+        verdicts = (load.verdict for load in loads_of(self._cluster) if load.pid == process.pid)
+        return Ended(command, code, next((verdict.lost for verdict in verdicts if verdict), None))
 
     def _pass_on(self, command: str, stream: IO[str], is_note: bool) -> None:
         while line := stream.readline(LINE_MAX):

@@ -83,6 +83,8 @@ class Ended:
 
     command: str
     exit_code: int
+    lost: int | None = None
+    """The number of lost records, if the command was a load that has reached its verdict."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,8 +142,11 @@ class CommandRuns(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ran: str
     """The first words of the command."""
     says: str = ""
-    """What it has to print, such as "lost {lost} "; the word in braces stands for any word, which
-    texts can then show. Without it, the command has to end without an error."""
+    """What the command has to print, such as "holds offset {held}"; the word in braces stands for
+    any word, which texts can then show."""
+    lost_as: str = ""
+    """The command is a load that has to reach its verdict. Texts can show the number of its lost
+    records under this name. Without this and `says`, the command has to end without an error."""
 
     def check(self) -> None:
         """Raises ValueError when `says` cannot be searched for."""
@@ -153,15 +158,14 @@ class CommandRuns(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             ) from None
 
     def find(self, happening: Happening) -> Figures | None:
-        if isinstance(happening, Ended):
-            is_it = not self.says and not happening.exit_code
-            return {} if is_it and begins(happening.command, self.ran) else None
-        if not isinstance(happening, Printed) or not self.says:
+        if not isinstance(happening, Printed | Ended) or not begins(happening.command, self.ran):
             return None
-        if not begins(happening.command, self.ran):
-            return None
-        found = re.search(_pattern(self.says), happening.line)
-        return dict(found.groupdict()) if found is not None else None
+        if isinstance(happening, Printed):
+            found = self.says and re.search(_pattern(self.says), happening.line)
+            return dict(found.groupdict()) if found else None
+        if self.lost_as:
+            return None if happening.lost is None else {self.lost_as: happening.lost}
+        return None if self.says or happening.exit_code else {}
 
 
 def _pattern(says: str) -> str:

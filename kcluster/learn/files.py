@@ -158,6 +158,6 @@ def _command_mistakes(command: str) -> Iterator[str]:
 def _said(condition: Condition) -> list[str]:
     """The figures that this condition finds, besides those of events."""
     if isinstance(condition, CommandRuns):
-        return re.findall(r"\{(\w+)\}", condition.says)
+        return [*re.findall(r"\{(\w+)\}", condition.says), *filter(None, [condition.lost_as])]
     is_about_new = isinstance(condition, TopicIs) and condition.new_records
     return ["written", "written_to"] if is_about_new else []

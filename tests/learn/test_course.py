@@ -217,6 +217,13 @@ def test_commands_count_by_their_first_words_and_their_output(tmp_path: Path) ->
     assert found == Noticed(2, "132 lost, 1 line repeated")
 
 
+def test_a_load_counts_by_its_verdict_whatever_its_exit_code(tmp_path: Path) -> None:
+    made = course(tmp_path, 'until = [{ ran = "load", lost_as = "gone" }]\nthen = "{gone} lost"')
+    assert made.happened(Printed("load -t x", "lost 7  duplicated 0"), 2 * MS) is None
+    assert made.happened(Ended("load -t x", 0), 3 * MS) is None, "it has no verdict"
+    assert made.happened(Ended("load -t x", 11, lost=132), 4 * MS) == Noticed(1, "132 lost")
+
+
 def test_what_is_done_on_the_screen_counts(tmp_path: Path) -> None:
     made = course(tmp_path, 'until = [{ did = "page", about = "Groups" }]')
     assert made.happened(Did("page", "Overview", "Topics"), 2 * MS) is None
