@@ -39,14 +39,14 @@ from kcluster.cli.start_options import (
     has_registry,
 )
 from kcluster.errors import UsageError
+from kcluster.world.signals import ENDING_SIGNALS
 
 app = typer.Typer()
 
 EXIT_NOT_FOUND = 127
 """The exit code of a shell for a program that it does not find."""
 
-PASSED_ON = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1,
-             signal.SIGUSR2)  # fmt: skip
+PASSED_ON = (*ENDING_SIGNALS, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 
 
 @app.command(context_settings={"allow_interspersed_args": False})

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Final
 
-ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+from kcluster.world.signals import ENDING_SIGNALS
 
 STUCK_S: Final = 1.0
 """After a signal, a terminal is given up when it has taken no output for so long."""
@@ -36,7 +36,7 @@ def handling(
     terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
 
     def receive(number: int, frame: FrameType | None) -> None:
-        if number in ENDING and terminals:
+        if number in ENDING_SIGNALS and terminals:
             _stop_waiting_for(terminals.copy())
             terminals.clear()
         handler(number, frame)
@@ -79,7 +79,7 @@ def following(*, has_children: bool = False) -> Iterator[None]:
                     _signal_main_thread(signal.SIGTERM)
                 return
 
-    numbers = [number for number in ENDING if signal.getsignal(number) is not signal.SIG_IGN]
+    numbers = [each for each in ENDING_SIGNALS if signal.getsignal(each) is not signal.SIG_IGN]
     try:
         with handling(numbers, interrupt):
             if is_terminal:

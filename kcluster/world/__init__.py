@@ -13,6 +13,7 @@ trace_log       writes traces to the log file
 platform, process_table
                 what only Linux offers for this process and its files, and for other processes,
                 each with a fallback for other systems
+signals         the signals that ask a process to end
 descriptors, shortages
                 file descriptors, and resources that are nearly used up
 """
