@@ -45,6 +45,9 @@ SUPERVISOR = -1
 COORDINATOR = -2
 """The address of the coordinator on the bus. The address of a broker is its id, which may be 0."""
 
+CONTROLLER_NAMES = ("coordinator", "controller")
+"""The words by which users name the process that runs the controller."""
+
 REGISTRY = -3
 """Stands for the process of the schema registry, which is not on the bus."""
 

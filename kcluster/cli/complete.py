@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.command_hints import COMMANDS, own_names
+from kcluster.model import CONTROLLER_NAMES
 
 HIDDEN = frozenset({"groups"})
 """Short forms of other commands, which are not listed."""
@@ -183,7 +184,7 @@ def _brokers(cluster: str) -> Candidates:
 def _links(cluster: str) -> Candidates:
     brokers = [id for id, _ in _brokers(cluster)]
     yield from ((f"{one}-{other}", "") for one, other in combinations(brokers, 2))
-    yield from ((f"{id}-coordinator", "") for id in brokers)
+    yield from ((f"{id}-{name}", "") for id in brokers for name in CONTROLLER_NAMES)
 
 
 def _snapshots(cluster: str) -> Candidates:

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import typer
 
-from kcluster.cli import defaults, output, registry
+from kcluster.cli import defaults, output, parameters, registry
 from kcluster.cli.options import Format, OutputFormat
 from kcluster.command_hints import without_password
 
@@ -99,29 +99,26 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
 def _values() -> Iterator[Value]:
     root = registry.commands()
     values = defaults.read(defaults.files())
-    for name, command in root.commands.items():
-        defaults.name_variables(command, (name,))
+    defaults.name_variables(root)
+    for name in root.commands:
         defaults.default_map(root, name, values)
     from_environment = dict(_environment(root))
     for keys, (value, file) in values.items():
         key = ".".join(keys)
         if key not in from_environment:
             yield Value(key, value, str(file.absolute()))
-    for key, variable in from_environment.items():
+    for variable, key in {variable: key for key, variable in from_environment.items()}.items():
         yield Value(key, os.environ[variable], variable)
 
 
-def _environment(command: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, str]]:
-    """The options that environment variables set, as pairs (key in a config file, variable)."""
-    if hasattr(command, "commands"):
-        for name, below in command.commands.items():
-            yield from _environment(below, (*path, name))
-        return
-    for param in command.params:
-        if param.param_type_name == "option" and os.environ.get(param.envvar or ""):
-            is_for_all = param.envvar == f"{defaults.ENVIRONMENT}_CLUSTER"
-            key = defaults.key_of(param)
-            yield key if is_for_all else ".".join((*path, key)), param.envvar
+def _environment(root: Any) -> Iterator[tuple[str, str]]:
+    """The options that environment variables set, as pairs (key in a config file, variable). An
+    option with several names has a pair for each."""
+    for path, command in parameters.commands_in(root):
+        for key, option in defaults.options_by_key(command).items():
+            if os.environ.get(option.envvar or ""):
+                is_for_all = option.envvar == f"{defaults.ENVIRONMENT}_CLUSTER"
+                yield key if is_for_all else ".".join((*path.split(), key)), option.envvar
 
 
 def _plain(value: Any) -> str:

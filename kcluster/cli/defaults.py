@@ -24,11 +24,13 @@ imported when a file exists.
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
+from kcluster.cli import parameters
 from kcluster.command_hints import COMMANDS, SYNONYMS
 from kcluster.errors import InvalidInput
 
@@ -119,7 +121,7 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
             name: _command_defaults(below, (*path, name), values)
             for name, below in command.commands.items()
         }
-    known = {key_of(param): param for param in command.params if param.param_type_name == "option"}
+    known = options_by_key(command)
     found: dict[str, Any] = {}
     pairs: list[str] = []
     for given, (value, file) in values.items():
@@ -155,12 +157,18 @@ def in_file(file: Path, command: str) -> dict[str, str]:
     return {key.replace("_", "-"): _text(value) for key, value in found.items()}
 
 
-def key_of(param: Any) -> str:
-    """The key of an option in a config file: its long name, or `options` for -X."""
-    if "-X" in param.opts:
-        return OPTIONS
-    long = [option[2:] for option in param.opts if option.startswith("--")]
-    return str(long[0] if long else param.name.replace("_", "-"))
+def options_by_key(command: Any) -> dict[str, Any]:
+    """The options of a command, by each of their keys in a config file."""
+    options = [param for param in command.params if param.param_type_name == "option"]
+    return {key: option for option in options for key in _keys_of(option)}
+
+
+def _keys_of(option: Any) -> list[str]:
+    """The keys of an option in a config file: its long names, or `options` for -X."""
+    if "-X" in option.opts:
+        return [OPTIONS]
+    long = [name[2:] for name in option.opts if name.startswith("--")]
+    return long or [option.name.replace("_", "-")]
 
 
 def _text(value: Any) -> str:
@@ -175,8 +183,6 @@ def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
     Raises UsageError when it is not valid. Click would raise an error, too, but without the name of
     the file.
     """
-    from kcluster.cli import parameters
-
     why = ""
     if param.is_flag:
         if isinstance(value, bool):
@@ -190,10 +196,8 @@ def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
             for each in several:
                 parameters.reader(param).read(_text(each))
             return [_text(each) for each in several] if param.multiple else _text(value)
-        except Exception as error:
-            if not hasattr(error, "format_message"):
-                raise
-            why = getattr(error, "message", str(error))
+        except parameters.ClickException as error:
+            why = error.message
     raise InvalidInput(
         f"{file}: {'.'.join(path)} = {_text(value)}", why, "kcluster config path"
     ) from None
@@ -212,17 +216,15 @@ def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
     raise InvalidInput(f"{file}: unknown key {'.'.join(keys)}", why, "kcluster config --help")
 
 
-def name_variables(command: Any, path: Keys) -> None:
-    """Give each option its environment variable, such as KCLUSTER_TOPIC_CREATE_PARTITIONS."""
-    if hasattr(command, "commands"):
-        for name, below in command.commands.items():
-            name_variables(below, (*path, name))
-        return
-    for param in command.params:
-        is_free = param.param_type_name == "option" and not param.envvar
-        if is_free and key_of(param) not in ONLY_ON_COMMAND_LINE:
-            name = "_".join((ENVIRONMENT, *path, key_of(param)))
-            param.envvar = name.upper().replace("-", "_")
+def name_variables(root: Any) -> None:
+    """Give each option its environment variable, such as KCLUSTER_TOPIC_CREATE_PARTITIONS. An
+    option with several names gets the last of their variables that is set."""
+    for path, command in parameters.commands_in(root):
+        for key, option in options_by_key(command).items():
+            variable = re.sub("[ -]", "_", f"{ENVIRONMENT} {path} {key}").upper()
+            is_free = not option.envvar or (len(_keys_of(option)) > 1 and os.environ.get(variable))
+            if is_free and key not in ONLY_ON_COMMAND_LINE:
+                option.envvar = variable
 
 
 # --- `up --file` ------------------------------------------------------------------------------

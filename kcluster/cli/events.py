@@ -68,7 +68,8 @@ def events(
         "--type TYPE,...", f"Only events of these types: {', '.join(TYPES)}."
     ),
     broker: list[str] | None = option(
-        "--broker ID|coordinator", "Only events that this process reported, or that are about it."
+        "--broker ID|coordinator|controller",
+        "Only events that this process reported, or that are about it.",
     ),
     since: str | None = option("--since TIME", "Only events of the last TIME, such as 10m or 2h."),
     output_format: EventFormat = option("-o, --output", "Output format.", EventFormat.TABLE),

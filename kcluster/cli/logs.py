@@ -12,6 +12,7 @@ from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
 from kcluster.errors import NotFound
+from kcluster.model import CONTROLLER_NAMES
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
 
@@ -26,7 +27,7 @@ TAIL_BYTES = 4 << 20
 @following()
 def logs(
     who: list[str] | None = argument(
-        "[ID|coordinator|supervisor|registry]...",
+        "[ID|coordinator|controller|supervisor|registry]...",
         "Processes whose logs to print; all by default.",
         default=None,
     ),
@@ -44,6 +45,7 @@ def logs(
     if known.registry_port:
         valid.append("registry")
     names = [f"broker-{name}" if name.isdigit() else name for name in who or valid]
+    names = ["coordinator" if name in CONTROLLER_NAMES else name for name in names]
     for name in names:
         if name not in valid:
             raise NotFound(

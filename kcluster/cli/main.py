@@ -186,8 +186,7 @@ def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
         return {}  # help needs no values, and would list an environment variable for each option
     from kcluster.cli import defaults
 
-    if command in root.commands:
-        defaults.name_variables(root.commands[command], (command,))
+    defaults.name_variables(root)
     config_files = defaults.files(without_project=defaults.names_a_file(command, arguments))
     if command == "config" or not config_files:
         return {}

@@ -11,7 +11,7 @@ from kcluster.cli import login
 from kcluster.cli.numbers import milliseconds, whole
 from kcluster.cli.parameters import shared
 from kcluster.errors import InvalidInput
-from kcluster.model import COORDINATOR, TopicPartition, process_meant
+from kcluster.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_meant
 
 __all__ = ["milliseconds"]
 
@@ -112,14 +112,14 @@ def broker_ids(texts: list[str] | None) -> list[int]:
 
 
 def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
-    """Like `broker_ids`, but "coordinator" is accepted, too.
+    """Like `broker_ids`, but "coordinator" and "controller" are accepted, too.
 
     `brokers` has the ids of the cluster's brokers. When no broker has the id 0, 0 means the
-    coordinator.
+    controller.
     """
     chosen = []
     for text in texts or []:
-        if text == "coordinator":
+        if text in CONTROLLER_NAMES:
             chosen.append(COORDINATOR)
         else:
             chosen += [process_meant(id, brokers) for id in broker_ids([text])]

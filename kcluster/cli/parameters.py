@@ -43,6 +43,10 @@ TRUTHS: Final = {
 }  # fmt: skip
 """What an environment variable can say for an option that takes no value."""
 
+OPTION_NAMES: Final = {"--coordinator": ("--controller", "--coordinator")}
+"""An option that a command declares with one of these keys gets all names of that entry, also in
+config files and environment variables. The last name is the one that kcluster prints."""
+
 T = TypeVar("T")
 
 
@@ -51,6 +55,7 @@ def option(usage: str, help: str, default: T | EllipsisType | None = None, **mor
     default `...`, it is required. `more` has further arguments of `typer.Option`."""
     words = usage.replace(", ", " ").split()
     metavar = None if words[-1].startswith("-") else words.pop()
+    words = [name for word in words for name in OPTION_NAMES.get(word, (word,))]
     return typing.cast(T, typer.Option(default, *words, metavar=metavar, help=help, **more))
 
 

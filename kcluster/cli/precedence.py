@@ -121,16 +121,16 @@ def explain(context: Any) -> None:
 
 
 def _options(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
-    params = [param for param in context.command.params if param.param_type_name == "option"]
+    options = defaults.options_by_key(context.command)
     places = [
         {name: Given(value, Place.COMMAND_LINE) for name, value in typed.items()},
         {
             param.name: Given(value, Place.VARIABLE, param.envvar)
-            for param in params
+            for param in options.values()
             if (value := os.environ.get(param.envvar or ""))
         },
     ]
-    names = {defaults.key_of(param): param.name for param in params}
+    names = {key: option.name for key, option in options.items()}
     for file in reversed(defaults.files() if context.default_map else []):
         place = Place.USER_FILE if file == defaults.user_file() else Place.PROJECT_FILE
         values = defaults.in_file(file, command)

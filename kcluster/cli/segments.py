@@ -34,7 +34,9 @@ def segments(
         "[TOPIC[-PARTITION]]", "Only segments of this topic or partition.", default=None
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    broker: list[str] | None = option("--broker ID|coordinator", "Only the logs of this process."),
+    broker: list[str] | None = option(
+        "--broker ID|coordinator|controller", "Only the logs of this process."
+    ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """List the segment files of each replica.

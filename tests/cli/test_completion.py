@@ -73,7 +73,10 @@ CASES: list[tuple[list[str], list[str]]] = [  # words on the command line, candi
     (["transaction", "abort", "or"], ["orders-0", "orders-1"]),
     (["transaction", "abort", "--confirm", ""], []),
     (["purge", "--confirm", "o"], ["other"]),
-    (["fault", "link", ""], ["1-2", "1-coordinator", "2-coordinator"]),
+    (
+        ["fault", "link", ""],
+        ["1-2", *(f"{id}-{name}" for id in "12" for name in ("coordinator", "controller"))],
+    ),
     (["why", "g"], ["group:billing"]),
     (["why", "group", ":", "b"], ["billing"]),
     (["why", "group", ":"], ["billing"]),

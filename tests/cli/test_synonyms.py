@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from kcluster.cli import changes, main
+from kcluster.cli.options import process_ids
 from kcluster.command_hints import SYNONYMS
 from kcluster.errors import UsageError
+from kcluster.model import COORDINATOR
 from tests.cli.test_help import ALL
 
 
@@ -61,3 +64,32 @@ def test_a_table_with_the_name_of_a_synonym_is_refused(capsys: pytest.CaptureFix
     Path("kcluster.toml").write_text('[topic.rm]\ncluster = "other"')
     assert main.run(["topic", "rm", "a"]) == 2
     assert "did you mean delete?" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("way", ["option", "file", "variable"])
+@pytest.mark.parametrize("name", ["coordinator", "controller"])
+def test_controller_is_another_name_of_the_option_coordinator(
+    way: str, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen = []
+
+    def check(_: str, context: Any) -> None:
+        seen.append(context.params["coordinator"])
+        raise UsageError("the test ends the command here")
+
+    monkeypatch.setattr(changes, "check", check)
+    if way == "file":
+        Path("kcluster.toml").write_text(f"[kill-broker]\n{name} = true")
+    elif way == "variable":
+        monkeypatch.setenv(f"KCLUSTER_KILL_BROKER_{name.upper()}", "1")
+    main.run(["kill-broker", *[f"--{name}"] * (way == "option")])
+    assert seen == [True]
+
+
+def test_help_and_completion_have_controller_wherever_they_have_coordinator(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    for line in ("kill-broker --help", "__complete start-broker --co", "__complete logs co"):
+        main.run(line.split())
+        assert {"controller", "coordinator"} <= set(re.findall(r"\w+", capsys.readouterr().out))
+    assert process_ids(["controller", "coordinator"], [1]) == [COORDINATOR]
