@@ -28,7 +28,7 @@ from kcluster.cli.reading import (
 from kcluster.cli.signal_handlers import following
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
-from kcluster.client_core.consumer import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.command_hints import naming, quoted
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.files.record_json import for_terminal, json_line
@@ -171,7 +171,7 @@ def consume(
         grep = Grep(text, decoder.for_search() if decoder else None, ignores_case=ignores_case)
     line = _line_format(fields, decoder, is_json=output_format is Output.JSONL)
 
-    def write(taken: Sequence[Consumed]) -> None:
+    def write(taken: Sequence[ConsumerRecord]) -> None:
         output.raw(b"".join(map(line, taken)))
 
     reading = Reading(
@@ -200,7 +200,7 @@ def consume(
 
 def _line_format(
     fields: list[str | bytes] | None, decoder: Decoder | None, *, is_json: bool
-) -> Callable[[Consumed], bytes]:
+) -> Callable[[ConsumerRecord], bytes]:
     """The function that makes the output for a record. `fields` are those of -f."""
     is_terminal = sys.stdout.isatty()
     if fields is not None:
@@ -211,13 +211,13 @@ def _line_format(
             part if isinstance(part, bytes) else for_terminal(records.formatted([part], consumed))
             for part in fields
         )
-    line: Callable[[Consumed], bytes] = json_line if is_json else _value_line
+    line: Callable[[ConsumerRecord], bytes] = json_line if is_json else _value_line
     if decoder is not None:
         line = decoder.json_line if is_json else decoder.text
     return (lambda consumed: for_terminal(line(consumed))) if is_terminal else line
 
 
-def _value_line(consumed: Consumed) -> bytes:
+def _value_line(consumed: ConsumerRecord) -> bytes:
     return (consumed.record.value or b"") + b"\n"
 
 
@@ -238,7 +238,7 @@ def _check_grep(text: str | None, group: str | None, command: str, *, ignores_ca
 
 
 def _alone(transport: Transport, reading: Reading, partitions: list[int] | None) -> None:
-    consumer = Consumer(transport, isolation_level=reading.isolation.value, patience=WAIT_FOR_TOPIC)
+    consumer = Consumer(transport, isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC)
     reading.look_for_topics(consumer.topics)
     with nullcontext() if reading.grep is None else reading.grep.searching(consumer):
         for topic in reading.topics:
@@ -256,7 +256,7 @@ def _as_member(transport: Transport, reading: Reading, group: str) -> None:
 
     consumer = Consumer(
         transport, reading.topics, group=group, start=reading.position, auto_commit=False,
-        isolation_level=reading.isolation.value, patience=WAIT_FOR_TOPIC,
+        isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC,
     )  # fmt: skip
     is_idle = False
     """Whether it was printed that this member has no partition."""

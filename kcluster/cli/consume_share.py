@@ -80,7 +80,7 @@ def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
     settings = ShareSettings(is_strict=reading.is_limited, max_wait_ms=WAIT_MS)
     consumer = ShareConsumer(
         transport, reading.topics, settings, group=group, acknowledgement="explicit",
-        on_acknowledged=note_failure, patience=WAIT_FOR_TOPIC,
+        on_acknowledged=note_failure, timeouts=WAIT_FOR_TOPIC,
     )  # fmt: skip
     acknowledge = getattr(consumer, ack)
     named = f"{quoted(group)}{reading.at}"

@@ -156,16 +156,16 @@ def produce(
         source=f"kcluster produce {topic}{at}",
     )
     is_typed = value is None and sys.stdin is not None and sys.stdin.isatty()
-    delivery_ms = _timeout_ms("--delivery-timeout", delivery_timeout)
-    _check_transaction(transaction, acks, is_idempotent=idempotence, aborts=abort)
+    delivery_timeout_ms = _timeout_ms("--delivery-timeout", delivery_timeout)
+    _check_transaction(transaction, acks, enable_idempotence=idempotence, aborts=abort)
     settings = ProducerSettings(
         acks=acks.number,
         compression=Compression[compression.name],
-        is_idempotent=idempotence,
+        enable_idempotence=idempotence,
         # A line typed on a terminal is sent at once, not held back to fill a batch.
         linger_ms=0 if value is not None or is_typed else 5,
-        delivery_ms=delivery_ms,
-        request_ms=min(delivery_ms, _timeout_ms("--request-timeout", request_timeout)),
+        delivery_timeout_ms=delivery_timeout_ms,
+        request_ms=min(delivery_timeout_ms, _timeout_ms("--request-timeout", request_timeout)),
         transactional_id=transaction,
         transaction_timeout_ms=_timeout_ms("--transaction-timeout", transaction_timeout),
     )
@@ -253,7 +253,7 @@ def _timeout_ms(option: str, text: str) -> int:
 
 
 def _check_transaction(
-    transaction: str | None, acks: Acks, *, is_idempotent: bool, aborts: bool
+    transaction: str | None, acks: Acks, *, enable_idempotence: bool, aborts: bool
 ) -> None:
     """UsageError for options that exclude each other."""
     if transaction is None and aborts:
@@ -261,7 +261,7 @@ def _check_transaction(
             "--abort needs --transaction", "records without a transaction cannot be aborted",
             "--transaction ID --abort",
         )  # fmt: skip
-    if transaction is not None and not (acks is Acks.ALL and is_idempotent):
+    if transaction is not None and not (acks is Acks.ALL and enable_idempotence):
         raise InvalidInput(
             "--transaction needs --acks all and --idempotence",
             "otherwise a committed record could be lost or stored twice",

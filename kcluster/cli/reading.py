@@ -15,12 +15,13 @@ from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted
 from kcluster.cli.signal_handlers import handling
 from kcluster.client.consumer import Consumer
-from kcluster.client_core.consumer import Consumed, From, Place
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, NotFound
 from kcluster.model import counted
 
-WAIT_FOR_TOPIC = Patience(topic_ms=1 << 50)
+WAIT_FOR_TOPIC = Timeouts(topic_ms=1 << 50)
 """Waits without limit for a topic that does not exist yet."""
 
 NEW_TOPIC_DELAY_S = 0.1
@@ -51,7 +52,7 @@ class Reading:
         topics: list[str],
         position: From,
         at: str,
-        write: Callable[[Sequence[Consumed]], None],
+        write: Callable[[Sequence[ConsumerRecord]], None],
         limit: int | None,
         rate: float | None,
         *,
@@ -109,7 +110,7 @@ class Reading:
         allowed = int((now - self._due) * self._rate) + 1
         return timeout_ms, allowed if left is None else min(left, allowed)
 
-    def show(self, taken: Sequence[Consumed]) -> None:
+    def show(self, taken: Sequence[ConsumerRecord]) -> None:
         """Print these records, and count them."""
         if taken:
             if self._rate is not None:
@@ -123,7 +124,7 @@ class Reading:
         self._idle_at = None
         output.note(f"waiting for new records{also}")
 
-    def poll(self, consumer: Consumer, timeout_ms: int) -> list[Consumed]:
+    def poll(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
         """Print the records that arrive within this time, and return them."""
         timeout_ms, left = self.allowance(timeout_ms)
         if left == 0:

@@ -11,7 +11,7 @@ from typing import Any
 from kcluster.cli import login, waiting
 from kcluster.client.driver import Transport
 from kcluster.client.positions import position
-from kcluster.client_core.consumer import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 
@@ -130,7 +130,7 @@ def format_of(template: str) -> list[str | bytes]:
     return parts
 
 
-def formatted(parts: list[str | bytes], consumed: Consumed) -> bytes:
+def formatted(parts: list[str | bytes], consumed: ConsumerRecord) -> bytes:
     """A record in the format `parts`, which is a result of `format_of`."""
     record = consumed.record
     return b"".join(
@@ -138,7 +138,7 @@ def formatted(parts: list[str | bytes], consumed: Consumed) -> bytes:
     )
 
 
-def _field(letter: str, consumed: Consumed, record: Any) -> bytes:
+def _field(letter: str, consumed: ConsumerRecord, record: Any) -> bytes:
     match letter:
         case "t":
             return consumed.tp.topic.encode()

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcluster.cli import output
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import InvalidInput
 from kcluster.files.record_json import json_line
 from kcluster.model import printable
@@ -34,14 +34,14 @@ class Decoder:
     def for_search(self) -> values.SearchDecoder:
         return values.SearchDecoder(self._values)
 
-    def text(self, consumed: Consumed) -> bytes:
+    def text(self, consumed: ConsumerRecord) -> bytes:
         return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
 
-    def json_line(self, consumed: Consumed) -> bytes:
+    def json_line(self, consumed: ConsumerRecord) -> bytes:
         found = {part: self._json(consumed, is_key=part == "key") for part in ("key", "value")}
         return json_line(consumed, {part: text for part, text in found.items() if text})
 
-    def _json(self, consumed: Consumed, *, is_key: bool) -> bytes | None:
+    def _json(self, consumed: ConsumerRecord, *, is_key: bool) -> bytes | None:
         record = consumed.record
         content = record.key if is_key else record.value
         try:

@@ -214,8 +214,8 @@ class Sender:
     def _flush(self) -> None:
         """Wait until all records are acknowledged. UsageError if one is refused, or if the brokers
         do not answer in time."""
-        settings = self._settings
-        is_done = self._producer.flush((settings.delivery_ms + settings.request_ms) / 1000 + LATE_S)
+        timeout_ms = self._settings.delivery_timeout_ms + self._settings.request_ms
+        is_done = self._producer.flush(timeout_ms / 1000 + LATE_S)
         self._take(self._producer.take())
         self._producer._raise_failure()
         if not is_done:

@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
+from kcluster.client_core.old_names import with_new_names
 from kcluster.client_core.places import From, Place
 from kcluster.errors import ArgumentError
 from kcluster.model import TopicPartition
@@ -211,6 +212,8 @@ class Arguments:
         """The positional and the keyword arguments of a call, converted. Raises ArgumentError."""
         if not self._kinds:
             self._read()
+        if given and not given.keys() <= self._kinds.keys():
+            given = with_new_names(self.name, given, self._kinds, self._positional[: len(args)])
         count = len(self._positional)
         if len(args) > count and not self._rest:
             raise ArgumentError(
@@ -251,6 +254,8 @@ class Arguments:
         parameters = list(inspect.signature(self._function).parameters.values())
         for parameter in parameters[self._has_self :]:
             hint = hints.get(parameter.name, Any)
+            if parameter.kind is parameter.VAR_KEYWORD:
+                continue  # It declares the old names of other parameters.
             if parameter.kind is parameter.VAR_POSITIONAL:
                 self._rest = parameter.name
                 hint = types.GenericAlias(Iterable, (hint,))

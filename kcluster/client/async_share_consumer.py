@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 from kcluster.client.driver import Transport
 from kcluster.client.generated.async_share_consumer import AsyncShareConsumerMethods
 from kcluster.client.running import Timeout
-from kcluster.client_core.share_records import Acquired
+from kcluster.client_core.share_records import AcquiredRecord
 
 
 class AsyncShareConsumer(AsyncShareConsumerMethods):
@@ -32,7 +32,7 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         await self._end(has_finished=kind is None)
 
-    async def __aiter__(self) -> AsyncIterator[Acquired]:
+    async def __aiter__(self) -> AsyncIterator[AcquiredRecord]:
         """Yields records, and never ends. See `ShareConsumer.__iter__`."""
         while True:
             taken = await self._run(self._poll(Timeout(None), 1, for_loop=True))

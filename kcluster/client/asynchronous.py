@@ -33,7 +33,7 @@ from kcluster.client.producer_calls import SEND
 from kcluster.client.transactions import AsyncTransaction, initialize, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
-from kcluster.client_core.consumer import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.client_core.producer import Delivery
 from kcluster.wire.message import Message
 from kcluster.wire.records import Header
@@ -117,6 +117,10 @@ class AsyncConsumer(AsyncConsumerMethods):
     Heartbeats are sent whenever the program awaits anything. `on_assigned`, `on_revoked` and
     `on_lost` are called during `poll`, `leave` and `close`."""
 
+    # These are the old names of two methods.
+    beginnings = AsyncConsumerMethods.beginning_offsets
+    ends = AsyncConsumerMethods.end_offsets
+
     def _open(self, transport: Transport) -> None:
         super()._open(transport)
         self._send_soon()  # The first requests do not wait until the program calls a method.
@@ -130,7 +134,7 @@ class AsyncConsumer(AsyncConsumerMethods):
             self._leave_unprocessed()
         await self.close()
 
-    async def __aiter__(self) -> AsyncIterator[Consumed]:
+    async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
         """Yields records, and never ends. See `Consumer.__iter__`."""
         while True:
             self._looped = await self.poll(limit=LOOP_RECORDS)
@@ -138,7 +142,7 @@ class AsyncConsumer(AsyncConsumerMethods):
             for consumed in self._rest:
                 yield consumed
 
-    async def read_to_end(self) -> AsyncIterator[Consumed]:
+    async def read_to_end(self) -> AsyncIterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         self._give_back_rest()
         while not self.is_at_end:

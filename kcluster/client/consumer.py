@@ -21,7 +21,7 @@ from kcluster.client.consumer_calls import LOOP_RECORDS
 from kcluster.client.driver import Transport
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.interrupts import uninterrupted
-from kcluster.client_core.consumer import Consumed
+from kcluster.client_core.places import ConsumerRecord
 
 
 class Consumer(ConsumerMethods):
@@ -30,6 +30,10 @@ class Consumer(ConsumerMethods):
     With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
     that consumer group and reads the partitions that the group assigns. Without `topics`, call
     `assign` to choose partitions."""
+
+    # These are the old names of two methods.
+    beginnings = ConsumerMethods.beginning_offsets
+    ends = ConsumerMethods.end_offsets
 
     def _open(self, transport: Transport) -> None:
         super()._open(transport)
@@ -44,12 +48,12 @@ class Consumer(ConsumerMethods):
             self._leave_unprocessed()
         self.close()
 
-    def __iter__(self) -> Iterator[Consumed]:
+    def __iter__(self) -> Iterator[ConsumerRecord]:
         """Yields records, and never ends. After `break` or an exception, the records that the
         loop has not reached are not committed, and come with the next loop or `poll`."""
         return self._loop(stops_at_end=False)
 
-    def _loop(self, *, stops_at_end: bool) -> Iterator[Consumed]:
+    def _loop(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
         self._give_back_rest()
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
@@ -66,7 +70,7 @@ class Consumer(ConsumerMethods):
         finally:
             self._thread.release()
 
-    def read_to_end(self) -> Iterator[Consumed]:
+    def read_to_end(self) -> Iterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         return self._loop(stops_at_end=True)
 

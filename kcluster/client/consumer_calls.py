@@ -10,23 +10,23 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, Unpack
 
 from kcluster import clock
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
 from kcluster.client.interrupts import call_program, public, uninterrupted
-from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting
+from kcluster.client.running import CALLBACKS, OldNames, Runner, Timeout, Waiting
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
-from kcluster.client_core.consumer import Consumed, ConsumerSettings, From
+from kcluster.client_core.consumer import ConsumerSettings, From
 from kcluster.client_core.consumer_settings import consumer_settings
-from kcluster.client_core.exchange import Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import CLASSIC, MembershipSettings
-from kcluster.client_core.places import Progress
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client_core.places import ConsumerRecord, Progress
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
 from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
@@ -52,15 +52,15 @@ class ConsumerCalls(Runner):
     _is_calling_back = False
     _taken_s: tuple[float, float] | None = None
     """When `poll` returned the first and the last records that no transaction has committed."""
-    _looped: Sequence[Consumed] = ()
+    _looped: Sequence[ConsumerRecord] = ()
     """The records of the last `poll` of a loop over this consumer."""
-    _rest: Iterable[Consumed] = ()
+    _rest: Iterable[ConsumerRecord] = ()
     """Those of them that the loop has not yielded yet."""
 
     @checked
     def __init__(
         self,
-        where: Where | None = None,
+        bootstrap_servers: Where | None = None,
         topics: str | re.Pattern[str] | Iterable[str] = (),
         settings: ConsumerSettings | None = None,
         *,
@@ -77,11 +77,12 @@ class ConsumerCalls(Runner):
         group_protocol: str = CLASSIC,
         isolation_level: str = "read_uncommitted",
         membership: MembershipSettings | None = None,
-        patience: Patience | None = None,
+        timeouts: Timeouts | None = None,
+        **old_names: Unpack[OldNames],
     ) -> None:
-        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
-        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
-        for TLS and the sign-in at any other cluster, or is the name of a properties file.
+        """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
+        local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
+        the settings for TLS and authentication at any other cluster, or names a properties file.
 
         `topics`: names, or a pattern such as `re.compile("orders-.*")`, which has to match a whole
         name. Matching topics that are created later are found within seconds, and read from their
@@ -107,10 +108,10 @@ class ConsumerCalls(Runner):
             reading = consumer_settings(settings, isolation_level)
             member = member_settings(group_protocol, membership)
             return ConsumerSession(
-                brokers, names, group, start, reading, member, patience, commit_ms
+                brokers, names, group, start, reading, member, timeouts, commit_ms
             )
 
-        super().__init__(Target(where, cluster, security, user), make_core)
+        super().__init__(Target(bootstrap_servers, cluster, security, user), make_core)
         self._on_assigned, self._on_revoked, self._on_lost = on_assigned, on_revoked, on_lost
         self._auto_commit = auto_commit
         self._events: list[Assigned | Revoked] = []
@@ -141,8 +142,8 @@ class ConsumerCalls(Runner):
             raise InvalidInput(
                 "this consumer's partitions are assigned by its group",
                 "it was created with topics and a group",
-                "without topics, Consumer(where, group=...) reads what you assign and can commit"
-                " for the group",
+                "without topics, Consumer(bootstrap_servers, group=...) reads what you assign and"
+                " can commit for the group",
             )  # fmt: skip
         with self._using():
             self._core.reader.assign(topic, partitions, start, self._now_ms())
@@ -265,7 +266,7 @@ class ConsumerCalls(Runner):
     # --- progress, rebalances
 
     @public
-    def done(self, taken: Iterable[Consumed]) -> None:
+    def done(self, taken: Iterable[ConsumerRecord]) -> None:
         """Mark these records, and all before them in their partitions, as processed.
 
         A later `poll` commits their offsets within `commit_ms`, and `close` commits the rest. With
@@ -322,7 +323,7 @@ class ConsumerCalls(Runner):
 
     def _waiting_poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
-    ) -> Waiting[list[Consumed]]:
+    ) -> Waiting[list[ConsumerRecord]]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
         `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
 
@@ -358,7 +359,7 @@ class ConsumerCalls(Runner):
             yield deadline.wait_ms()
             yield CALLBACKS
 
-    def _give_back_poll(self, taken: list[Consumed]) -> None:
+    def _give_back_poll(self, taken: list[ConsumerRecord]) -> None:
         """The program has not got these records, so the next `poll` returns them."""
         with self._lock:
             (self._core.group or self._core.reader).give_back(taken)
@@ -480,7 +481,7 @@ class ConsumerCalls(Runner):
         if self._core.group_id is None:
             raise InvalidInput(
                 "this consumer belongs to no group", "offsets are committed for a group",
-                'Consumer(where, topic, group="...")',
+                'Consumer(bootstrap_servers, topic, group="...")',
             )  # fmt: skip
         return self._core.group_id
 
@@ -496,13 +497,13 @@ class ConsumerCalls(Runner):
         `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
         return (yield from self._offsets(timestamp_ms, partitions))
 
-    def _waiting_beginnings(
+    def _waiting_beginning_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The log start offset of these partitions, or of the assigned ones."""
         return (yield from self._offsets(operations.EARLIEST, partitions))
 
-    def _waiting_ends(
+    def _waiting_end_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the

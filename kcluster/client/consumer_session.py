@@ -10,9 +10,10 @@ from collections.abc import Iterable
 
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.client_core.membership import CLASSIC, CONSUMER, MembershipSettings
+from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.transaction_offsets import GroupMember
 from kcluster.errors import ApiError, ArgumentError, InvalidInput
 from kcluster.model import TopicPartition
@@ -54,10 +55,10 @@ class ConsumerSession:
         start: From,
         settings: ConsumerSettings | None,
         membership: MembershipSettings | None,
-        patience: Patience | None,
+        timeouts: Timeouts | None,
         commit_ms: int,
     ) -> None:
-        self.exchange = Exchange(brokers, patience)
+        self.exchange = Exchange(brokers, timeouts)
         self.group_id = group
         self.admin = AdminCore(self.exchange, uses_second_connection=True)
         self.group: GroupConsumerCore | None = None

@@ -4,8 +4,8 @@
         producer.send("page-views", b"...", key=b"user-7")
 
 By default the producer is idempotent, all in-sync replicas acknowledge each record, records of one
-partition keep their order, and a failed request is repeated until `delivery_ms` is over. The state
-machine is in `kcluster/client_core/producer.py`.
+partition keep their order, and a failed request is repeated until `delivery_timeout_ms` is over.
+The state machine is in `kcluster/client_core/producer.py`.
 
 Any number of threads can share a producer. A background thread sends what is due while the program
 does something else. See `in_threads.py`.

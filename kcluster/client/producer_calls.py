@@ -8,16 +8,17 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Unpack
 
 from kcluster import clock
 from kcluster.client.arguments import Arguments, checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Transport
 from kcluster.client.interrupts import call_program, uninterrupted
-from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting
+from kcluster.client.running import CALLBACKS, OldNames, Runner, Timeout, Waiting
 from kcluster.client.security import ClientSecurity
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.producer import (
     Delivered,
     Delivery,
@@ -76,6 +77,14 @@ def _record(
 SEND: Final = Arguments(_record, "send", has_self=False)
 
 
+class OldProducerNames(OldNames, total=False):
+    """The old names of the arguments that only a producer has."""
+
+    is_idempotent: bool
+    delivery_ms: int
+    creates_topics: bool
+
+
 class ProducerCalls(Runner):
     """The constructor and the methods that Producer and AsyncProducer share."""
 
@@ -86,7 +95,7 @@ class ProducerCalls(Runner):
     @checked
     def __init__(
         self,
-        where: Where | None = None,
+        bootstrap_servers: Where | None = None,
         settings: ProducerSettings | None = None,
         *,
         cluster: str | None = None,
@@ -96,19 +105,20 @@ class ProducerCalls(Runner):
         compression: str | Compression = Compression.NONE,
         linger_ms: int = DEFAULTS.linger_ms,
         batch_bytes: int = DEFAULTS.batch_bytes,
-        is_idempotent: bool = True,
-        delivery_ms: int = DEFAULTS.delivery_ms,
+        enable_idempotence: bool = True,
+        delivery_timeout_ms: int = DEFAULTS.delivery_timeout_ms,
         transactional_id: str | None = None,
         transaction_timeout_ms: int = DEFAULTS.transaction_timeout_ms,
-        patience: Patience | None = None,
-        creates_topics: bool = True,
+        timeouts: Timeouts | None = None,
+        allow_auto_create_topics: bool = True,
+        **old_names: Unpack[OldProducerNames],
     ) -> None:
-        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
-        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
-        for TLS and the sign-in at any other cluster, or is the name of a properties file.
+        """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
+        local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
+        the settings for TLS and authentication at any other cluster, or names a properties file.
 
         `settings` replaces the arguments from `acks` to `transaction_timeout_ms`, and has more
-        fields. `creates_topics` lets the broker create a topic that does not exist.
+        fields. `allow_auto_create_topics` lets the broker create a topic that does not exist.
 
         With a `transactional_id`, records are sent in transactions; see `transaction`. Each running
         producer needs an id of its own. A program that starts again uses the same id as before: its
@@ -116,19 +126,19 @@ class ProducerCalls(Runner):
         settings = settings or ProducerSettings(
             acks=_acks(acks),
             compression=_codec(compression),
-            is_idempotent=is_idempotent,
+            enable_idempotence=enable_idempotence,
             linger_ms=linger_ms,
             batch_bytes=batch_bytes,
-            delivery_ms=delivery_ms,
+            delivery_timeout_ms=delivery_timeout_ms,
             transactional_id=transactional_id,
             transaction_timeout_ms=transaction_timeout_ms,
         )
 
         def make_core(brokers: list[int]) -> ProducerCore:
-            exchange = Exchange(brokers, patience, creates_topics=creates_topics)
+            exchange = Exchange(brokers, timeouts, creates_topics=allow_auto_create_topics)
             return ProducerCore(exchange, settings, Random())
 
-        super().__init__(Target(where, cluster, security, user), make_core)
+        super().__init__(Target(bootstrap_servers, cluster, security, user), make_core)
         self._sent_offsets: list[tuple[ConsumerCalls, dict[TopicPartition, int]]] = []
         """The offsets that the open transaction commits."""
 

@@ -3,7 +3,7 @@
 Each method that waits is a generator that yields the longest time to wait:
 
     class ConsumerCalls(Runner):
-        def _waiting_poll(self, ...) -> Waiting[list[Consumed]]:
+        def _waiting_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
             yield 100                             # wait until something happens, at most 100 ms
 
 `in_threads.BlockingRunner` and `in_event_loop.AsyncRunner` run these generators. The package
@@ -17,13 +17,15 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Final,
+    TypedDict,
     TypeVar,
 )
 
 from kcluster import clock
 from kcluster.client import interrupts
-from kcluster.client.connect import Target
+from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Core, Driver, Transport
+from kcluster.client_core.pending_requests import Timeouts
 from kcluster.forks import OfOneProcess, watch
 
 if TYPE_CHECKING:
@@ -39,6 +41,14 @@ state machine freely, because no other thread does at the same time."""
 CALLBACKS: Final = -1.0
 """Yielded in place of a time: call the callbacks of the program that are due now. Other threads may
 use the client meanwhile, and so may the callbacks."""
+
+
+class OldNames(TypedDict, total=False):
+    """The old names of the arguments of all clients, for type checkers. `arguments.checked`
+    replaces them before a constructor runs."""
+
+    where: Where | None
+    patience: Timeouts | None
 
 
 class Runner(OfOneProcess):

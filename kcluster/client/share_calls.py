@@ -9,18 +9,19 @@ import dataclasses
 import re
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, Unpack
 
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import new_member_id, subscription
 from kcluster.client.driver import STEP_MS_MAX
 from kcluster.client.interrupts import HELD, call_program, leave_shield, shielded, uninterrupted
-from kcluster.client.running import CALLBACKS, Runner, Timeout, Waiting
+from kcluster.client.running import CALLBACKS, OldNames, Runner, Timeout, Waiting
 from kcluster.client.security import ClientSecurity
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
-from kcluster.client_core.share_records import Acknowledged, Acquired
+from kcluster.client_core.share_records import Acknowledged, AcquiredRecord
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
 from kcluster.forks import not_here
 from kcluster.model import TopicPartition
@@ -41,7 +42,7 @@ class ShareCalls(Runner):
     @checked
     def __init__(
         self,
-        where: Where | None = None,
+        bootstrap_servers: Where | None = None,
         topics: str | re.Pattern[str] | Iterable[str] = (),
         settings: ShareSettings | None = None,
         *,
@@ -52,11 +53,13 @@ class ShareCalls(Runner):
         acknowledgement: str = IMPLICIT,
         max_records: int | None = None,
         on_acknowledged: Callable[[Acknowledged], None] | None = None,
-        patience: Patience | None = None,
+        timeouts: Timeouts | None = None,
+        **old_names: Unpack[OldNames],
     ) -> None:
-        """Join the share group `group`, and read `topics`. These and `where`, `cluster`, `user`
-        and `security` are as for `Consumer`. The setting `share.auto.offset.reset` of the group
-        says where a new group begins; by default, at the end.
+        """Join the share group `group`, and read `topics`. These and `bootstrap_servers`,
+        `cluster`, `user` and `security` are as for `Consumer`. The setting
+        `share.auto.offset.reset` of the group says where a new group begins; by default, at the
+        end.
 
         `acknowledgement="implicit"`: the next `poll` or `commit` accepts the records of the last
         `poll`, and so does the end of a `with` block without an exception. `"explicit"`: each
@@ -91,10 +94,10 @@ class ShareCalls(Runner):
         """Whether a loop over this consumer has got a record, and has not asked for the next."""
 
         def make_core(brokers: list[int]) -> ShareConsumerCore:
-            exchange = Exchange(brokers, patience)
+            exchange = Exchange(brokers, timeouts)
             return ShareConsumerCore(exchange, group, names, new_member_id(), chosen)
 
-        super().__init__(Target(where, cluster, security, user), make_core)
+        super().__init__(Target(bootstrap_servers, cluster, security, user), make_core)
         self._core.join(self._now_ms())
 
     @property
@@ -112,30 +115,30 @@ class ShareCalls(Runner):
 
     # --- acknowledgements
 
-    def accept(self, record: Acquired) -> None:
+    def accept(self, record: AcquiredRecord) -> None:
         """Say that this record is processed. Like the other acknowledgements, this is sent with
         the next `poll` or `commit`, or after 100 ms."""
         self._acknowledge(record, AcknowledgeType.ACCEPT)
 
-    def release(self, record: Acquired) -> None:
+    def release(self, record: AcquiredRecord) -> None:
         """Have the group deliver this record again, unless it has reached the delivery limit."""
         self._acknowledge(record, AcknowledgeType.RELEASE)
 
-    def reject(self, record: Acquired) -> None:
+    def reject(self, record: AcquiredRecord) -> None:
         """Say that this record cannot be processed. The group does not deliver it again."""
         self._acknowledge(record, AcknowledgeType.REJECT)
 
-    def renew(self, record: Acquired) -> None:
+    def renew(self, record: AcquiredRecord) -> None:
         """Start the lock of this record again (KIP-1222). Until the record is accepted, released or
         rejected, each `poll` returns it again, and no new records. A record whose renewal has
         failed is not returned again."""
         self._acknowledge(record, AcknowledgeType.RENEW)
 
     @shielded
-    def _acknowledge(self, record: Acquired, kind: AcknowledgeType) -> None:
+    def _acknowledge(self, record: AcquiredRecord, kind: AcknowledgeType) -> None:
         try:
             # `public` would take longer than the acknowledgement.
-            if not isinstance(record, Acquired):
+            if not isinstance(record, AcquiredRecord):
                 name, given = kind.name.lower(), type(record).__name__
                 raise ArgumentError(f"{name}: record must be a record of `poll`, not {given}")
             with self._lock:
@@ -182,7 +185,7 @@ class ShareCalls(Runner):
 
     def _waiting_poll(
         self, timeout_ms: float = 500, limit: int | None = None
-    ) -> Waiting[list[Acquired]]:
+    ) -> Waiting[list[AcquiredRecord]]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
@@ -192,14 +195,14 @@ class ShareCalls(Runner):
             raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
         return (yield from self._poll(Timeout(timeout_ms), limit))
 
-    def _give_back_poll(self, taken: list[Acquired]) -> None:
+    def _give_back_poll(self, taken: list[AcquiredRecord]) -> None:
         """The program has not got these records, so the next `poll` returns them."""
         with self._lock:
             self._core.give_back(taken)
 
     def _poll(
         self, deadline: Timeout, limit: int | None, *, for_loop: bool = False
-    ) -> Waiting[list[Acquired]]:
+    ) -> Waiting[list[AcquiredRecord]]:
         core = self._usable()
         self._finish_last()
         while True:
@@ -222,7 +225,7 @@ class ShareCalls(Runner):
             yield min(deadline.wait_ms(), STEP_MS_MAX)
 
     @shielded
-    def _next_in_loop(self) -> list[Acquired]:
+    def _next_in_loop(self) -> list[AcquiredRecord]:
         """The loop has finished its record. Returns the next one, if one is buffered."""
         try:
             with self._lock:

@@ -18,7 +18,7 @@ from kcluster.client.generated.share_consumer import ShareConsumerMethods
 from kcluster.client.interrupts import uninterrupted
 from kcluster.client.running import Timeout
 from kcluster.client.share_calls import ShareCalls
-from kcluster.client_core.share_records import Acquired
+from kcluster.client_core.share_records import AcquiredRecord
 
 
 class ShareConsumer(ShareConsumerMethods):
@@ -32,7 +32,7 @@ class ShareConsumer(ShareConsumerMethods):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._end(has_finished=kind is None)
 
-    def __iter__(self) -> Iterator[Acquired]:
+    def __iter__(self) -> Iterator[AcquiredRecord]:
         """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
         for the next one. After `break` or an exception, the current record is released."""
         yield self._poll_in_loop()[0]
@@ -40,7 +40,7 @@ class ShareConsumer(ShareConsumerMethods):
             yield (self._next_in_loop() or self._poll_in_loop())[0]
 
     @uninterrupted
-    def _poll_in_loop(self) -> list[Acquired]:
+    def _poll_in_loop(self) -> list[AcquiredRecord]:
         return self._run(self._poll(Timeout(None), 1, for_loop=True))
 
     _give_back_poll_in_loop = ShareCalls._give_back_poll

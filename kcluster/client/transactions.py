@@ -54,7 +54,7 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
     transactions = core.transactions
     if transactions is None:
         return
-    deadline = Timeout(core.settings.delivery_ms)
+    deadline = Timeout(core.settings.delivery_timeout_ms)
     core.tick(_now_ms())
     while not transactions.is_ready:
         if transactions.problem is not None:
@@ -62,8 +62,8 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
         if deadline.is_over:
             raise TransactionAborted(
                 ErrorCode.REQUEST_TIMED_OUT,
-                f"no transaction could begin within {core.settings.delivery_ms} ms: the transaction"
-                " coordinator does not answer, or is still ending the previous one",
+                f"no transaction could begin within {core.settings.delivery_timeout_ms} ms: the"
+                " transaction coordinator does not answer, or is still ending the previous one",
             )
         yield deadline.wait_ms()
         yield CALLBACKS
@@ -83,7 +83,7 @@ def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[No
     transactions.send_offsets(session.member, offsets)
     producer._sent_offsets.append((consumer, offsets))
     core.flush(_now_ms())
-    deadline = Timeout(core.settings.delivery_ms)
+    deadline = Timeout(core.settings.delivery_timeout_ms)
     while not transactions.has_sent_offsets:
         if deadline.is_over:
             why = "the group coordinator has not answered in time"

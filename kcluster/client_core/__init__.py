@@ -5,6 +5,7 @@ time, sends their requests and gives them the responses.
     negotiation     the version of each request; `needed_versions` finds the lowest possible one
     sign_in         the first requests on a connection whose client signs in; `mechanisms` has what
                     they carry, and `credentials` what the client proves with it
+    old_names       the released names of arguments that have a new name
     waits           what a client waits for; `explanation` says it to the user
 
     producer        batches, sequence numbers, retries. `destinations` has the partitions and

@@ -154,6 +154,8 @@ class Delivery:
         """The record is now at position `index` of this batch."""
         self._batch, self._index = batch, index
 
+    placed = _placed  # This name was released, although only the producer needs it.
+
     def _place(self) -> tuple[Delivered | Failed | None, int]:
         """The outcome of the batch that has this record now, and the record's position in it."""
         batch, index = self._batch, self._index

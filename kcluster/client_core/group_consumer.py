@@ -29,12 +29,13 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from kcluster.client_core.consumer import Consumed, ConsumerCore, ConsumerSettings, From, Place
+from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.membership import CONSUMER, Membership, MembershipSettings, State
 from kcluster.client_core.offsets import GroupOffsets
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError
 from kcluster.model import TopicPartition
@@ -173,7 +174,7 @@ class GroupConsumerCore:
         self.membership.leave(now_ms)
         self.pump(now_ms)
 
-    def take(self, limit: int | None = None) -> list[Consumed]:
+    def take(self, limit: int | None = None) -> list[ConsumerRecord]:
         """Return fetched records, at most `limit`. There are none while this member cannot be sure
         that it still has its partitions, because the client stood still."""
         if not self.membership.presence.is_sure:
@@ -182,7 +183,7 @@ class GroupConsumerCore:
         self._undone.update(self.consumer.buffer.last_taken)
         return taken
 
-    def give_back(self, taken: list[Consumed]) -> None:
+    def give_back(self, taken: list[ConsumerRecord]) -> None:
         """Undo the last `take` for these records from its end, so that they are not committed."""
         for tp, offset in self.consumer.give_back(taken).items():
             if tp in self._undone:
@@ -243,7 +244,7 @@ class GroupConsumerCore:
             self._stop_reading(giving_up.partitions)
             self._go_on_giving_up(now_ms)
 
-    def done(self, taken: Iterable[Consumed]) -> None:
+    def done(self, taken: Iterable[ConsumerRecord]) -> None:
         """Mark these records, and all before them in their partitions, as processed."""
         reading = self.consumer.assignment
         for consumed in taken:

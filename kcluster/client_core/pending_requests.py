@@ -6,7 +6,7 @@ or the time was over. None leaves open whether the broker has carried out the re
 then repeats it, over TCP on a new connection.
 
 When a broker throttles this client (KIP-219), the client sends it no request for the time that the
-response names, but at most `Patience.request_ms`. Over TCP the broker does not read in that time;
+response names, but at most `Timeouts.request_ms`. Over TCP the broker does not read in that time;
 over ZeroMQ it relies on the client to wait.
 """
 
@@ -40,7 +40,7 @@ def broker_of_connection(connection: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class Timeouts:
     """Timeouts of a client, in ms."""
 
     request_ms: int = 10_000
@@ -69,6 +69,10 @@ class Patience:
         return max(self.backoff_ms, min(waited_ms // 20, PAUSE_MS_MAX))
 
 
+Patience = Timeouts
+"""The old name of `Timeouts`."""
+
+
 @dataclass(slots=True)
 class Outgoing:
     """A request to be sent. `response` is None if the broker sends no response (acks=0)."""
@@ -93,14 +97,14 @@ class Pending:
     done: Callable[[Any, int], None]
     """Called with (response or None, now_ms)."""
     on_late: Callable[[int], None] | None
-    """Called with now_ms each time that there has been no response for `Patience.another_ms`."""
+    """Called with now_ms each time that there has been no response for `Timeouts.another_ms`."""
     partitions: Sequence[TopicPartition]
     """The request is for the leader of these partitions."""
 
 
 class PendingRequests:
-    def __init__(self, patience: Patience | None = None) -> None:
-        self.patience = patience or Patience()
+    def __init__(self, patience: Timeouts | None = None) -> None:
+        self.patience = patience or Timeouts()
         self.outgoing: list[Outgoing] = []
         """Requests that are not sent yet. The driver removes and sends them."""
         self._pending: dict[int, Pending] = {}
@@ -132,7 +136,7 @@ class PendingRequests:
         partitions: Sequence[TopicPartition] = (),
     ) -> int:
         """Send a request. `done(response or None, now_ms)` is called once, during a later call of a
-        method of this object. `on_late(now_ms)` is called every `Patience.another_ms` while there
+        method of this object. `on_late(now_ms)` is called every `Timeouts.another_ms` while there
         is no response, for the first time after `late_ms` more.
 
         Returns the correlation id, or 0 if the request waits until the broker ends a throttling."""

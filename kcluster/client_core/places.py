@@ -50,7 +50,7 @@ class Progress:
     """The end of the log when reading began, or `next_offset` if that is larger."""
 
 
-class Consumed(msgspec.Struct, frozen=True, gc=False):
+class ConsumerRecord(msgspec.Struct, frozen=True, gc=False):
     """A record, and the partition it was read from."""
 
     tp: TopicPartition
@@ -84,3 +84,7 @@ class Consumed(msgspec.Struct, frozen=True, gc=False):
     def timestamp(self) -> int:
         """Milliseconds since 1970."""
         return self.record.timestamp
+
+
+Consumed = ConsumerRecord
+"""The old name of `ConsumerRecord`."""

@@ -16,8 +16,9 @@ With `transactional_id`, a batch waits until its partition belongs to the transa
 fails, the transaction can only be aborted, and the producer gives up all records that are not sent
 yet. See `producer_transactions.py`.
 
-Bounds: `buffer_bytes` of unacknowledged records (the caller waits while `is_full`), `delivery_ms`
-for each record, and batches of at most `batch_bytes` unless a single record is larger.
+Bounds: `buffer_bytes` of unacknowledged records (the caller waits while `is_full`),
+`delivery_timeout_ms` for each record, and batches of at most `batch_bytes` unless a single record
+is larger.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ class ProducerCore:
         self._partitions: list[PartitionState] = []
         self._unplaced: set[str] = set()
         """Topics with records that wait until the partitions of the topic are known."""
-        self._is_idempotent = self.settings.is_idempotent and self.settings.acks == -1
+        self._is_idempotent = self.settings.enable_idempotence and self.settings.acks == -1
         self.transactions: ProducerTransactions | None = None
         """None for a producer without `transactional_id`."""
         self._id: IdempotentId | ProducerTransactions = IdempotentId(
@@ -130,15 +131,15 @@ class ProducerCore:
         if known.view.leaders and not known.waiting:
             self._place(
                 known, topic, partition, key, value, headers, timestamp_ms, now_ms,
-                now_ms + self.settings.delivery_ms, delivery, on_delivery,
+                now_ms + self.settings.delivery_timeout_ms, delivery, on_delivery,
             )  # fmt: skip
             return delivery
         known.view = self.exchange.follow(topic, now_ms)
         size = RECORD_OVERHEAD_BYTES + len(key or b"") + len(value or b"")
         size += sum(len(name) + len(text or b"") for name, text in headers)
         waiting = Waiting(
-            partition, key, value, headers, timestamp_ms, now_ms + self.settings.delivery_ms,
-            size, delivery, on_delivery,
+            partition, key, value, headers, timestamp_ms,
+            now_ms + self.settings.delivery_timeout_ms, size, delivery, on_delivery,
         )  # fmt: skip
         self.buffered_bytes += size
         known.waiting.append(waiting)
@@ -389,11 +390,11 @@ class ProducerCore:
         return leader
 
     def _is_missing(self, state: PartitionState, batch: Batch, now_ms: int) -> bool:
-        """Give up the oldest batch if its partition has not existed for `Patience.topic_ms`. Until
+        """Give up the oldest batch if its partition has not existed for `Timeouts.topic_ms`. Until
         then it may have been added just now, and some brokers do not know it yet."""
         topic, partition = state.tp
         leaders = self._topics[topic].view.leaders
-        waited_ms = now_ms - (batch.deadline_ms - self.settings.delivery_ms)
+        waited_ms = now_ms - (batch.deadline_ms - self.settings.delivery_timeout_ms)
         if partition in leaders or waited_ms < self.exchange.patience.topic_ms:
             return False
         message = f"topic {topic} has partitions 0 to {len(leaders) - 1}"

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from operator import attrgetter
+from typing import TYPE_CHECKING
 
+from kcluster.client_core.old_names import accepts_old_names
 from kcluster.errors import InvalidInput
 from kcluster.wire.compression import Compression
 
 
+@accepts_old_names
 @dataclass(frozen=True, slots=True)
 class ProducerSettings:
     """The settings of a producer. The names of Kafka's settings stand in brackets."""
@@ -17,7 +21,7 @@ class ProducerSettings:
     leader, 0 none (`acks`)."""
     compression: Compression = Compression.NONE
     """The codec of record batches (`compression.type`)."""
-    is_idempotent: bool = True
+    enable_idempotence: bool = True
     """Whether brokers drop repeated batches, so that a retry writes no record twice
     (`enable.idempotence`). Has an effect only with acks=-1."""
     linger_ms: int = 5
@@ -28,7 +32,7 @@ class ProducerSettings:
     """Largest size of a request, unless a single batch is larger (`max.request.size`)."""
     buffer_bytes: int = 32 << 20
     """`send` waits while this number of bytes is not acknowledged (`buffer.memory`)."""
-    delivery_ms: int = 60_000
+    delivery_timeout_ms: int = 60_000
     """A record that is not acknowledged after this time has failed (`delivery.timeout.ms`)."""
     request_ms: int = 10_000
     """How long the leader waits for the other replicas (`request.timeout.ms`)."""
@@ -39,6 +43,14 @@ class ProducerSettings:
     """The coordinator aborts a transaction that takes longer, and refuses its producer from then on
     (`transaction.timeout.ms`)."""
 
+    # These are the old names of two fields. Type checkers see them as further arguments.
+    if TYPE_CHECKING:
+        is_idempotent: bool = True
+        delivery_ms: int = 60_000
+    else:
+        is_idempotent = property(attrgetter("enable_idempotence"))
+        delivery_ms = property(attrgetter("delivery_timeout_ms"))
+
     def __post_init__(self) -> None:
         if self.transactional_id == "":
             raise InvalidInput(
@@ -46,9 +58,9 @@ class ProducerSettings:
                 "an id tells the producers of a cluster apart",
                 "leave it out for a producer without transactions",
             )
-        if self.transactional_id is not None and not (self.is_idempotent and self.acks == -1):
+        if self.transactional_id is not None and not (self.enable_idempotence and self.acks == -1):
             raise InvalidInput(
-                "a producer with a transactional id needs acks='all' and is_idempotent=True",
+                "a producer with a transactional id needs acks='all' and enable_idempotence=True",
                 "otherwise a record could be lost or written twice in a committed transaction",
                 "leave out both arguments: these are their defaults",
             )

@@ -142,7 +142,7 @@ class ProducerTransactions:
         it was committed if there is neither a `problem` nor a `failure`."""
         assert self.state is State.OPEN, self.state
         self.state = State.COMMITTING
-        self._commit_by_ms = now_ms + self._settings.delivery_ms
+        self._commit_by_ms = now_ms + self._settings.delivery_timeout_ms
         if self.failure is not None:
             self.abort()
 
@@ -422,7 +422,7 @@ class ProducerTransactions:
         self._exchange.later(self._ask_at_ms, self._pump)
 
     def _commit_is_late(self, now_ms: int) -> None:
-        """`delivery_ms` have passed since `commit`."""
+        """`delivery_timeout_ms` have passed since `commit`."""
         if self._commits_sent:
             self._stop(ErrorCode.REQUEST_TIMED_OUT, now_ms)
         else:

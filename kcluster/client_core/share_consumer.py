@@ -28,7 +28,7 @@ from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, Outgoing
 from kcluster.client_core.member import MembershipSettings, State
 from kcluster.client_core.share_membership import ShareMembership
-from kcluster.client_core.share_records import END, Acknowledged, Acquired, AcquiredBatches
+from kcluster.client_core.share_records import END, Acknowledged, AcquiredBatches, AcquiredRecord
 from kcluster.client_core.share_session import (
     Answers,
     SharePartition,
@@ -93,7 +93,7 @@ class _Locked:
     batches: AcquiredBatches
     release_at_ms: int
     """When the records that are still buffered are released."""
-    held: dict[int, Acquired] = field(default_factory=dict)
+    held: dict[int, AcquiredRecord] = field(default_factory=dict)
     """The records that were returned and have no final acknowledgement, by offset."""
     to_renew: set[int] = field(default_factory=set)
     """The held offsets whose renewal was not sent yet."""
@@ -161,7 +161,7 @@ class ShareConsumerCore:
 
     def poll(
         self, now_ms: int, limit: int | None = None, *, wants_more: bool = False
-    ) -> list[Acquired]:
+    ) -> list[AcquiredRecord]:
         """Return records, at most `limit`. If there are none, ask the leaders for that many, or
         with `wants_more` for `max_records`. Call this again after each response and each deadline,
         as long as the program waits for records.
@@ -175,7 +175,7 @@ class ShareConsumerCore:
         self.commit(now_ms)
         return taken
 
-    def take(self, now_ms: int, limit: int | None = None) -> list[Acquired]:
+    def take(self, now_ms: int, limit: int | None = None) -> list[AcquiredRecord]:
         """The part of `poll` that returns records. It sends no request."""
         settings = self.settings
         self._poll_by_ms = now_ms + settings.max_poll_ms
@@ -202,14 +202,14 @@ class ShareConsumerCore:
             self.exchange.later(now_ms, self.pump)  # Only records of other members were decoded.
         return taken
 
-    def give_back(self, taken: list[Acquired]) -> None:
+    def give_back(self, taken: list[AcquiredRecord]) -> None:
         """Undo the last `take` for these records. They come again, as renewed records do."""
         for locked in self._holding:
             for each in taken:
                 if locked.held.get(each.offset) is each:
                     locked.renewed[each.offset] = True
 
-    def acknowledge(self, record: Acquired, kind: AcknowledgeType, now_ms: int) -> None:
+    def acknowledge(self, record: AcquiredRecord, kind: AcknowledgeType, now_ms: int) -> None:
         """Acknowledge a record that `poll` has returned. Raises UsageError for any other record,
         and for one that is already accepted, released or rejected."""
         offset = record.record.offset
@@ -371,7 +371,7 @@ class ShareConsumerCore:
         locked.batches.drop()
         return True
 
-    def _take_renewed(self, limit: int) -> list[Acquired]:
+    def _take_renewed(self, limit: int) -> list[AcquiredRecord]:
         """The records whose renewal is confirmed, once all renewals have their results."""
         if count := sum(len(locked.held) - len(locked.renewed) for locked in self._holding):
             raise InvalidInput(
@@ -379,7 +379,7 @@ class ShareConsumerCore:
                 "each record needs one before the next poll",
                 "call accept, release, reject or renew for each record",
             )  # fmt: skip
-        taken: list[Acquired] = []
+        taken: list[AcquiredRecord] = []
         if any(None in locked.renewed.values() for locked in self._holding):
             return taken
         for locked in self._holding:

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from kcluster.client_core.fetched_batch import RECORD_OVERHEAD_BYTES
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.model import TopicPartition
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -30,11 +30,15 @@ END: Final = 1 << 63
 _OFFSET: Final = attrgetter("offset")
 
 
-class Acquired(Consumed, frozen=True, gc=False):
+class AcquiredRecord(ConsumerRecord, frozen=True, gc=False):
     """A record that is locked for this member of a share group."""
 
     delivery_count: int
     """How often the group has delivered this record, including this time."""
+
+
+Acquired = AcquiredRecord
+"""The old name of `AcquiredRecord`."""
 
 
 class Outcome(enum.Enum):
@@ -83,10 +87,10 @@ class AcquiredBatches:
         self._parts = self._decode(memoryview(data.records or b""))
         self._records: list[Record] = []
 
-    def take(self, limit: int, max_bytes: int) -> tuple[list[Acquired], int]:
+    def take(self, limit: int, max_bytes: int) -> tuple[list[AcquiredRecord], int]:
         """The next records, and the memory of those that were decoded for this. There are at most
         `limit`, and decoding ends when it has reached `max_bytes`."""
-        taken: list[Acquired] = []
+        taken: list[AcquiredRecord] = []
         tp, decoded_bytes = self.tp, 0
         while self.left and len(taken) < limit:
             first, last, count = self.left[0]
@@ -108,7 +112,7 @@ class AcquiredBatches:
                     end = next(
                         at for at in range(start, end) if records[at].offset != first + at - start
                     )
-                taken += [Acquired(tp, record, count) for record in records[start:end]]
+                taken += [AcquiredRecord(tp, record, count) for record in records[start:end]]
                 self.skip(first + end - start, None)
         if not self.left:
             self.drop()

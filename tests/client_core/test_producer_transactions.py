@@ -427,5 +427,5 @@ def test_an_empty_transactional_id_is_refused() -> None:
 def test_a_transactional_producer_needs_acknowledgements() -> None:
     with pytest.raises(UsageError, match="acks='all'"):
         ProducerSettings(transactional_id="billing", acks=1)
-    with pytest.raises(UsageError, match="is_idempotent=True"):
+    with pytest.raises(UsageError, match="enable_idempotence=True"):
         ProducerSettings(transactional_id="billing", is_idempotent=False)

@@ -10,7 +10,7 @@ from kcluster.client.consumer_calls import (
 )
 from kcluster.client.in_event_loop import AsyncRunner
 from kcluster.client.interrupts import public
-from kcluster.client_core.consumer import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.model import TopicPartition
 
 
@@ -18,7 +18,7 @@ class AsyncConsumerMethods(ConsumerCalls, AsyncRunner):
     @public
     async def poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
-    ) -> list[Consumed]:
+    ) -> list[ConsumerRecord]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
         `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
 
@@ -62,19 +62,19 @@ class AsyncConsumerMethods(ConsumerCalls, AsyncRunner):
         return await self._run(self._waiting_offsets_for_time(timestamp_ms, partitions))
 
     @public
-    async def beginnings(
+    async def beginning_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The log start offset of these partitions, or of the assigned ones."""
-        return await self._run(self._waiting_beginnings(partitions))
+        return await self._run(self._waiting_beginning_offsets(partitions))
 
     @public
-    async def ends(
+    async def end_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the
         last record that consumers may read."""
-        return await self._run(self._waiting_ends(partitions))
+        return await self._run(self._waiting_end_offsets(partitions))
 
     @public
     async def leave(self) -> None:

@@ -7,14 +7,14 @@ from kcluster.client.interrupts import (
     public,
 )
 from kcluster.client.share_calls import COMMIT_S, ShareCalls
-from kcluster.client_core.share_records import Acquired
+from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.errors import ApiError
 from kcluster.model import TopicPartition
 
 
 class AsyncShareConsumerMethods(ShareCalls, AsyncRunner):
     @public
-    async def poll(self, timeout_ms: float = 500, limit: int | None = None) -> list[Acquired]:
+    async def poll(self, timeout_ms: float = 500, limit: int | None = None) -> list[AcquiredRecord]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition

@@ -10,7 +10,7 @@ from kcluster.client.consumer_calls import (
 )
 from kcluster.client.in_threads import OneThreadRunner
 from kcluster.client.interrupts import public
-from kcluster.client_core.consumer import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.model import TopicPartition
 
 
@@ -18,7 +18,7 @@ class ConsumerMethods(ConsumerCalls, OneThreadRunner):
     @public
     def poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
-    ) -> list[Consumed]:
+    ) -> list[ConsumerRecord]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
         `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
 
@@ -62,17 +62,19 @@ class ConsumerMethods(ConsumerCalls, OneThreadRunner):
         return self._run(self._waiting_offsets_for_time(timestamp_ms, partitions))
 
     @public
-    def beginnings(
+    def beginning_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The log start offset of these partitions, or of the assigned ones."""
-        return self._run(self._waiting_beginnings(partitions))
+        return self._run(self._waiting_beginning_offsets(partitions))
 
     @public
-    def ends(self, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
+    def end_offsets(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> dict[TopicPartition, int]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the
         last record that consumers may read."""
-        return self._run(self._waiting_ends(partitions))
+        return self._run(self._waiting_end_offsets(partitions))
 
     @public
     def leave(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.command_hints import typed
 from kcluster.files.record_json import json_line
 from kcluster.model import TopicPartition
@@ -191,7 +191,7 @@ def copy(host: Host, topic: str, seen: Seen) -> None:
         fetch_whole(host, topic, seen, decoding(host), lambda whole: copy(host, topic, whole))
         return
     tp = TopicPartition(topic, seen.partition)
-    text = json_line(Consumed(tp, seen.record), seen.decoded).decode().rstrip("\n")
+    text = json_line(ConsumerRecord(tp, seen.record), seen.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
         command = f"kcluster consume {topic} -p {tp.partition} --from {seen.offset} -n 1 -o jsonl"
         host.view.show_note(typed(f"too large for the clipboard; try: {command}"), "warn")
