@@ -58,7 +58,8 @@ if TYPE_CHECKING:
     from kcluster.client_core.exchange import Patience
     from kcluster.client_core.group_consumer import Assigned, Revoked
     from kcluster.client_core.membership import MembershipSettings
-    from kcluster.client_core.places import Consumed, From, Place, Progress
+    from kcluster.client_core.pending_requests import Timeouts
+    from kcluster.client_core.places import Consumed, ConsumerRecord, From, Place, Progress
     from kcluster.client_core.producer_settings import ProducerSettings
     from kcluster.client_core.results import (
         Broker,
@@ -90,7 +91,7 @@ if TYPE_CHECKING:
         ResourceType,
     )
     from kcluster.client_core.share_consumer import ShareSettings
-    from kcluster.client_core.share_records import Acknowledged, Acquired, Outcome
+    from kcluster.client_core.share_records import Acknowledged, Acquired, AcquiredRecord, Outcome
     from kcluster.errors import (
         ApiError,
         ArgumentError,
@@ -110,18 +111,18 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AcknowledgeType", "Acknowledged", "Acl", "AclFilter", "AclOperation", "AclPermissionType",
-    "Acquired", "Admin", "ApiError", "ArgumentError", "Arrived", "Ask", "Assigned", "AsyncAdmin",
-    "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer", "AsyncTransaction",
-    "AuthenticationFailed", "Broker", "ClientQuota", "ClientSecurity", "ClusterDescription",
-    "Compression", "Config", "Consumed", "Consumer", "ConsumerSettings", "CreatedTopic",
-    "Delivered", "Delivery", "Election", "ErrorCode", "Failed", "From", "Group", "GroupListing",
-    "GroupMember", "GroupOffset", "Header", "LogDir", "Lost", "MembershipSettings", "Message",
-    "NewTopic", "Offset", "OpenTransaction", "Operation", "Outcome", "Partition",
-    "PartitionReassignment", "Patience", "PatternType", "Pause", "Place", "Producer",
-    "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record", "ReplicaInfo",
-    "ResourceType", "Revoked", "ScramCredentialInfo", "ShareConsumer", "ShareSettings", "Topic",
-    "TopicPartition", "Transaction", "TransactionAborted", "TransactionDescription",
-    "TransactionListing", "Transport", "UsageError",
+    "Acquired", "AcquiredRecord", "Admin", "ApiError", "ArgumentError", "Arrived", "Ask",
+    "Assigned", "AsyncAdmin", "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer",
+    "AsyncTransaction", "AuthenticationFailed", "Broker", "ClientQuota", "ClientSecurity",
+    "ClusterDescription", "Compression", "Config", "Consumed", "Consumer", "ConsumerRecord",
+    "ConsumerSettings", "CreatedTopic", "Delivered", "Delivery", "Election", "ErrorCode", "Failed",
+    "From", "Group", "GroupListing", "GroupMember", "GroupOffset", "Header", "LogDir", "Lost",
+    "MembershipSettings", "Message", "NewTopic", "Offset", "OpenTransaction", "Operation",
+    "Outcome", "Partition", "PartitionReassignment", "Patience", "PatternType", "Pause", "Place",
+    "Producer", "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record",
+    "ReplicaInfo", "ResourceType", "Revoked", "ScramCredentialInfo", "ShareConsumer",
+    "ShareSettings", "Timeouts", "Topic", "TopicPartition", "Transaction", "TransactionAborted",
+    "TransactionDescription", "TransactionListing", "Transport", "UsageError",
 ]  # fmt: skip
 
 _NAMES: Final = {
@@ -140,7 +141,8 @@ _NAMES: Final = {
     "client_core.exchange": "Patience",
     "client_core.group_consumer": "Assigned Revoked",
     "client_core.membership": "MembershipSettings",
-    "client_core.places": "Consumed From Place Progress",
+    "client_core.pending_requests": "Timeouts",
+    "client_core.places": "Consumed ConsumerRecord From Place Progress",
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
         "Broker ClientQuota ClusterDescription Config CreatedTopic Election Group GroupListing"
@@ -149,7 +151,7 @@ _NAMES: Final = {
         " TransactionListing"
     ),
     "client_core.share_consumer": "ShareSettings",
-    "client_core.share_records": "Acknowledged Acquired Outcome",
+    "client_core.share_records": "Acknowledged Acquired AcquiredRecord Outcome",
     "errors": (
         "ApiError ArgumentError AuthenticationFailed ErrorCode ProducerFailed ProducerFenced"
         " TransactionAborted UsageError"

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import os
-from typing import TypeVar
+from typing import TypeVar, Unpack
 
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.interrupts import uninterrupted
-from kcluster.client.running import Runner, Waiting
+from kcluster.client.running import OldNames, Runner, Waiting
 from kcluster.client.security import ClientSecurity
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.pending_requests import Timeouts
 
 T = TypeVar("T")
 
@@ -25,23 +26,24 @@ class AdminCalls(Runner):
     @checked
     def __init__(
         self,
-        where: Where | None = None,
+        bootstrap_servers: Where | None = None,
         *,
         cluster: str | None = None,
         user: str | None = None,
         security: ClientSecurity | str | None = None,
         timeout_ms: int = OPERATION_MS,
-        patience: Patience | None = None,
+        timeouts: Timeouts | None = None,
+        **old_names: Unpack[OldNames],
     ) -> None:
-        """Connect to the Kafka cluster at `where` ("host:port,host:port"), or to the local cluster
-        with the name `cluster`; there, `user` can be one of its users. `security` has the settings
-        for TLS and authentication at any other cluster, or is the name of a properties file.
+        """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
+        local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
+        the settings for TLS and authentication at any other cluster, or names a properties file.
 
-        A call without a result after `timeout_ms` raises ApiError. `Patience.quota_ms` allows
+        A call without a result after `timeout_ms` raises ApiError. `Timeouts.quota_ms` allows
         more time for a cluster that throttles changes of topics."""
         self.timeout_ms = timeout_ms
-        target = Target(where, cluster, security, user, self._is_read_only)
-        super().__init__(target, lambda brokers: AdminCore(Exchange(brokers, patience)))
+        target = Target(bootstrap_servers, cluster, security, user, self._is_read_only)
+        super().__init__(target, lambda brokers: AdminCore(Exchange(brokers, timeouts)))
 
     @uninterrupted
     def close(self) -> None:

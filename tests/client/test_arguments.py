@@ -7,10 +7,13 @@ import asyncio
 import inspect
 import socket
 from collections.abc import Callable
+from contextlib import closing
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from kcluster import client as client_package
 from kcluster.client import (
     Admin,
     AsyncAdmin,
@@ -20,6 +23,7 @@ from kcluster.client import (
     From,
     Place,
     Producer,
+    ProducerSettings,
     TopicPartition,
 )
 from kcluster.client.arguments import Arguments
@@ -77,6 +81,7 @@ def public_methods(client: type) -> dict[str, list[str]]:
         method = inspect.unwrap(attribute)
         has_self = next(iter(inspect.signature(method).parameters), "") == "self"
         parameters = list(inspect.signature(method).parameters)[has_self:]
+        parameters = [parameter for parameter in parameters if parameter != "old_names"]
         if parameters:
             found[name] = parameters
     return found
@@ -223,3 +228,28 @@ def test_a_wrong_name_or_number_of_arguments_is_explained() -> None:
     with pytest.raises(ArgumentError, match="count must be int, not bool True"):
         admin.add_partitions("t", True)
     admin.close()
+
+
+def test_old_names_work_but_not_together_with_the_new_ones() -> None:
+    timeouts = client_package.Patience(topic_ms=1)
+    old = {"is_idempotent": False, "delivery_ms": 7}
+    with closing(
+        Producer(where=NoBroker(), patience=timeouts, creates_topics=False, **old)
+    ) as made:
+        settings, exchange = made._core.settings, made._core.exchange
+        assert exchange.patience is timeouts and not exchange._creates_topics
+    assert settings == ProducerSettings(enable_idempotence=False, delivery_timeout_ms=7)
+    assert settings == ProducerSettings(**old) == replace(ProducerSettings(), **old)
+    assert (settings.is_idempotent, settings.delivery_ms) == (False, 7)
+    for kind in (Producer, ProducerSettings):
+        with pytest.raises(ArgumentError, match="both delivery_timeout_ms and its old name"):
+            kind(delivery_ms=1, delivery_timeout_ms=1)
+    for kind in CLIENTS:
+        with pytest.raises(ArgumentError, match="both bootstrap_servers and its old name, where"):
+            kind("127.0.0.1:1", where="127.0.0.1:1")
+    for kind in (Consumer, AsyncConsumer):
+        assert (kind.beginnings, kind.ends) == (kind.beginning_offsets, kind.end_offsets)
+    assert client_package.Patience is client_package.Timeouts
+    assert client_package.Consumed is client_package.ConsumerRecord
+    assert client_package.Acquired is client_package.AcquiredRecord
+    assert client_package.Delivery.placed is client_package.Delivery._placed

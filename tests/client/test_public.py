@@ -23,12 +23,21 @@ WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransact
 """Programs get these from a producer."""
 
 
+OLD_NAMES = {"beginnings", "ends", "placed"}
+"""These are other names of methods."""
+
+
 def functions(kind: type) -> Iterator[tuple[str, Any]]:
     """The public methods and properties of a class, as far as they are ours."""
     for name, member in inspect.getmembers_static(kind):
         function = member.fget if isinstance(member, property) else member
         is_public = not name.startswith("_") or name.endswith("__")
-        if is_public and inspect.isfunction(function) and "kcluster" in function.__module__:
+        if (
+            is_public
+            and name not in OLD_NAMES
+            and inspect.isfunction(function)
+            and "kcluster" in function.__module__
+        ):
             yield name, function
 
 
@@ -48,7 +57,7 @@ def test_the_generated_methods_are_up_to_date() -> None:
 def test_each_public_name_is_a_documented_method_or_property(name: str) -> None:
     for kind in (EXPORTED[name], EXPORTED[f"Async{name}"]):
         found, shown = dict(functions(kind)), pydoc.plain(pydoc.render_doc(kind))
-        for each in (one for one in dir(kind) if not one.startswith("_")):
+        for each in (one for one in dir(kind) if not one.startswith("_") and one not in OLD_NAMES):
             # Tools that only read the source need a `def` with a docstring.
             [source] = ast.parse(f"if 1:\n{inspect.getsource(found[each])}").body[0].body
             assert source.name == each and ast.get_docstring(source), each
@@ -76,9 +85,9 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
         hints = [hint for name, hint in fields.items() if not name.startswith("_")]
         for name, function in functions(kind):
             if name != "__init__" or kind not in WITHOUT_CONSTRUCTOR:
-                hints += typing.get_type_hints(
-                    function, localns=EXPORTED | vars(inspect.getmodule(function))
-                ).values()
+                names = EXPORTED | vars(inspect.getmodule(function))
+                parameters = typing.get_type_hints(function, localns=names)
+                hints += [hint for name, hint in parameters.items() if name != "old_names"]
         ours = [each for each in classes(hints) if each.__module__.startswith("kcluster")]
         missing |= {(kind, each) for each in ours if each not in EXPORTED.values()}
     assert not missing
