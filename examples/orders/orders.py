@@ -47,7 +47,7 @@ async def main() -> None:
     options = parser.parse_args()
     where: dict[str, Any] = {"cluster": options.cluster}
     if options.bootstrap:
-        where = {"where": options.bootstrap}
+        where = {"bootstrap_servers": options.bootstrap}
     async with AsyncAdmin(**where) as admin:
         try:
             await admin.create_topic(TOPIC, partitions=3)
