@@ -103,6 +103,16 @@ def first_names(names: Iterable[str], most: int) -> str:
     return ", ".join(every[:most]) + more
 
 
+def similar_names(name: str, names: Iterable[str]) -> list[str]:
+    """Return up to three of `names` that are similar to `name`, the most similar first."""
+    import difflib  # noqa: PLC0415 - only errors need it
+
+    by_folded = {other.lower(): other for other in names}
+    close = difflib.get_close_matches(name.lower(), by_folded, 3, 0.6)
+    close += [other for other in sorted(by_folded) if name.lower() in other and other not in close]
+    return [by_folded[other] for other in close[:3]]
+
+
 def deleted_unread(count: int) -> str:
     """The sentence about records that retention or `topic trim` has taken from a reader."""
     were, they = ("was", "it") if count == 1 else ("were", "they")

@@ -26,12 +26,14 @@ from kcluster.cli.reading import (
     signals,
 )
 from kcluster.cli.signal_handlers import following
+from kcluster.client import positions
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.command_hints import naming, quoted
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.files.record_json import for_terminal, json_line
+from kcluster.files.record_template import Template, format_record, parse_template
 
 if TYPE_CHECKING:
     from kcluster.cli.schema_records import Decoder
@@ -135,7 +137,7 @@ def consume(
     """
     at = where(cluster, bootstrap)
     command = f"kcluster consume {' '.join(topics)}{at}"
-    fields = None if template is None else records.format_of(template)
+    fields = None if template is None else parse_template(template)
     if share is not None:
         from kcluster.cli import consume_share
 
@@ -149,7 +151,7 @@ def consume(
             "only a share group counts deliveries and takes acknowledgements",
             f"{command} --share GROUP",
         )  # fmt: skip
-    position = records.position(("end" if text is None else "start") if start is None else start)
+    position = positions.position(("end" if text is None else "start") if start is None else start)
     if template is not None and output_format is Output.JSONL:
         raise InvalidInput("-f and -o jsonl exclude each other", "-f prints text, not JSON",
                          "kcluster consume TOPIC -o jsonl")  # fmt: skip
@@ -166,7 +168,7 @@ def consume(
     if needs_schemas and (client := login.registry(cluster, bootstrap, registry)) is not None:
         from kcluster.cli import schema_records
 
-        decoder = schema_records.Decoder(client)
+        decoder = schema_records.Decoder(client, output.note)
     if text is not None:
         grep = Grep(text, decoder.for_search() if decoder else None, ignores_case=ignores_case)
     line = _line_format(fields, decoder, is_json=output_format is Output.JSONL)
@@ -199,16 +201,16 @@ def consume(
 
 
 def _line_format(
-    fields: list[str | bytes] | None, decoder: Decoder | None, *, is_json: bool
+    fields: Template | None, decoder: Decoder | None, *, is_json: bool
 ) -> Callable[[ConsumerRecord], bytes]:
     """The function that makes the output for a record. `fields` are those of -f."""
     is_terminal = sys.stdout.isatty()
     if fields is not None:
         if not is_terminal:
-            return partial(records.formatted, fields)
+            return partial(format_record, fields)
         # The user's own escape sequences between the fields stay, such as colours.
         return lambda consumed: b"".join(
-            part if isinstance(part, bytes) else for_terminal(records.formatted([part], consumed))
+            part if isinstance(part, bytes) else for_terminal(format_record([part], consumed))
             for part in fields
         )
     line: Callable[[ConsumerRecord], bytes] = json_line if is_json else _value_line

@@ -28,6 +28,7 @@ from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.files import encodings
+from kcluster.files.record_template import unescaped
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
 from kcluster.wire.schema_ids import HEADER_ENDING
@@ -176,7 +177,8 @@ def produce(
         from kcluster.cli.schema_records import encoding_parser
 
         with login.required_registry(cluster, bootstrap, registry) as client:
-            parse, key_bytes = encoding_parser(client, topic, schemas, parse, key_bytes), None
+            parse = encoding_parser(client, topic, schemas, parse, key_bytes, output.note)
+        key_bytes = None
     checks_subject = schema is None
     with (
         records.reach(cluster, bootstrap) as transport,
@@ -302,7 +304,7 @@ def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> 
         why = "-k sets the key of every record, and -K takes it from each line"
     elif input_format is InputFormat.JSONL:
         why = 'with -i jsonl, the key is the field "key" of the line'
-    delimiter = records.unescaped(text)
+    delimiter = unescaped(text)
     if not delimiter or b"\n" in delimiter:
         why = "it must not be empty or contain a newline"
     if why:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from kcluster import command_hints
-from kcluster.cli import output, records, waiting
+from kcluster.cli import output, waiting
 from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted
 from kcluster.cli.signal_handlers import handling
@@ -19,7 +19,7 @@ from kcluster.client_core.consumer import From, Place
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, NotFound
-from kcluster.model import counted
+from kcluster.model import counted, similar_names
 
 WAIT_FOR_TOPIC = Timeouts(topic_ms=1 << 50)
 """Waits without limit for a topic that does not exist yet."""
@@ -176,7 +176,7 @@ class Reading:
         for topic in self.topics:
             if topic not in self._missing:
                 continue
-            near = records.near(topic, known)
+            near = similar_names(topic, known)
             if not self._exits_at_end:
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
                 waiting.say(f"topic {topic} does not exist", f"{similar}; waiting for it")

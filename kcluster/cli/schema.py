@@ -21,12 +21,13 @@ from kcluster.cli.options import (
     RegistryUrl,
 )
 from kcluster.cli.parameters import argument, flag, option, shared
-from kcluster.command_hints import naming, quoted
+from kcluster.command_hints import quoted
 from kcluster.errors import InvalidInput, NotFound
 from kcluster.model import printable
-from kcluster.registry.client import Entry, Refused, RegistryClient
+from kcluster.registry.client import Entry, Refused
 from kcluster.registry.errors import Code
 from kcluster.registry.file_checks import CheckedFiles, compare
+from kcluster.registry.find_version import find_version
 from kcluster.registry.schema_files import Checked, SchemaFiles
 from kcluster.registry.subjects import LEVELS
 from kcluster.schemas.schema import SchemaType
@@ -361,23 +362,3 @@ def _fields(entry: Entry) -> dict[str, Any]:
         "type": entry.type,
         "references": entry.references or (),
     }
-
-
-def find_version(client: RegistryClient, subject: str, version: int | None = None) -> Entry:
-    """Raises UsageError, which names similar subjects or the existing versions."""
-    from kcluster.cli.records import near
-
-    try:
-        return client.version(subject, version)
-    except Refused as refusal:
-        if refusal.code == Code.NO_VERSION and version is not None:
-            what = f"subject {subject} has no version {version}"
-            why = f"its versions are {', '.join(map(str, client.versions(subject)))}"
-            hint = naming("schema show", subject)
-        elif refusal.code == Code.NO_SUBJECT:
-            similar = ", ".join(near(subject, client.subjects()))
-            what, hint = f"there is no subject {subject}", "kcluster schema ls"
-            why = similar and f"similar names: {similar}"
-        else:
-            raise
-    raise NotFound(what, printable(why), hint)

@@ -5,18 +5,18 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kcluster.cli import output
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import InvalidInput
 from kcluster.files.record_json import json_line
 from kcluster.model import printable
 from kcluster.registry import values
-from kcluster.registry.client import RegistryClient
+from kcluster.registry.client import Entry, RegistryClient
+from kcluster.registry.find_version import find_version
 from kcluster.schemas.schema import InvalidValue, SchemaType
 
 if TYPE_CHECKING:
@@ -24,11 +24,12 @@ if TYPE_CHECKING:
 
 
 class Decoder:
-    """Makes the lines of `consume`. It prints one note, about the first key or value that
+    """Makes the lines of `consume`. It calls `note` once, about the first key or value that
     names a schema and cannot be decoded."""
 
-    def __init__(self, client: RegistryClient) -> None:
+    def __init__(self, client: RegistryClient, note: Callable[[str], None]) -> None:
         self._values = values.Values(client)
+        self._note = note
         self._has_noted = False
 
     def for_search(self) -> values.SearchDecoder:
@@ -49,7 +50,7 @@ class Decoder:
         except values.Undecodable as problem:
             if not self._has_noted:
                 self._has_noted = True
-                output.note(
+                self._note(
                     f"the {'key' if is_key else 'value'} at offset {record.offset} of {consumed.tp}"
                     f" is printed as it is stored, and so are others like it: {problem}"
                 )
@@ -63,15 +64,17 @@ def encoding_parser(
     schemas: Mapping[str, tuple[str | None, str | None]],
     parse: Parse,
     key: bytes | None,
+    note: Callable[[str], None],
 ) -> Parse:
     """A parser that encodes the records of `parse`, and skips empty lines. `schemas` has the schema
-    and the message type for "key" and for "value". `key` is that of every record."""
+    and the message type for "key" and for "value". `key` is that of every record. `note` is called
+    for each file that is registered as a new version."""
     for part, (name, message) in schemas.items():
         if not name and (name, message) != (None, None):
             option = "--key-schema" if part == "key" else "--schema"
             raise InvalidInput(f"{option} needs a subject or a file")
     encoders = [
-        _Encoder(client, topic, part, name, message or "")
+        _Encoder(client, _entry(client, name, f"{topic}-{part}", note), part, name, message or "")
         for part, (name, message) in schemas.items()
         if name
     ]
@@ -89,31 +92,34 @@ def encoding_parser(
     return encoded
 
 
+def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str], None]) -> Entry:
+    """The schema that `name` stands for: the latest version of a subject, or a file, which is
+    registered under `subject`."""
+    from kcluster.registry.schema_files import ENDINGS, SchemaFiles
+
+    path, version = Path(name), None
+    # The subject of a Protobuf file that others import often has the ending, too.
+    if path.suffix.lower() in ENDINGS and (os.path.lexists(name) or name not in client.subjects()):
+        for file in SchemaFiles(client, [path], subject).register():
+            if file.is_new:
+                note(f"{file.path} is registered as version {file.version} of {file.subject}")
+            name, version = file.subject, file.version
+    return find_version(client, name, version)
+
+
 class _Encoder:
     """Encodes the keys or the values of `produce`."""
 
     def __init__(
-        self, client: RegistryClient, topic: str, part: str, name: str, message: str
+        self, client: RegistryClient, entry: Entry, part: str, name: str, message: str
     ) -> None:
-        """`part` is "key" or "value". `name` is a subject, or a file, which is registered under the
-        subject of this part of the topic. `message` is a message type of Protobuf, or empty."""
-        from kcluster.cli.schema import find_version
-        from kcluster.registry.schema_files import ENDINGS, SchemaFiles
-
+        """`part` is "key" or "value". `name` is the subject or file that the user has named.
+        `message` is a message type of Protobuf, or empty."""
         self._part, self._name, self._message = part, name, message
-        path, version = Path(name), None
-        # The subject of a Protobuf file that others import often has the ending, too.
-        if path.suffix.lower() in ENDINGS and (
-            os.path.lexists(name) or name not in client.subjects()
-        ):
-            for each in SchemaFiles(client, [path], f"{topic}-{part}").register():
-                if each.is_new:
-                    text = f"{each.path} is registered as version {each.version} of {each.subject}"
-                    output.note(printable(text))
-                name, version = each.subject, each.version
-        entry = find_version(client, name, version)
         if message and entry.type is not SchemaType.PROTOBUF:
-            why = f"only Protobuf has message types, and the type of {name} is {entry.type}"
+            why = (
+                f"only Protobuf has message types, and the type of {entry.subject} is {entry.type}"
+            )
             raise InvalidInput(f"there is no message type {message}", why)
         self._id = entry.id or 0
         self._schema, _ = client.parsed(entry)

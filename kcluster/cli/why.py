@@ -19,7 +19,7 @@ from kcluster.errors import (
     KclusterError,
     NotFound,
 )
-from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition, printable
+from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition, printable, similar_names
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import isr_text
 
@@ -87,10 +87,8 @@ def why(
     history = explain(events, tp, clock)
     if history is None:
         if not _is_on_disk(directory, tp):
-            from kcluster.cli.records import near
-
             _refuse_group(partition, cluster)
-            similar = near(tp.topic, {event.topic for event in events if event.topic})
+            similar = similar_names(tp.topic, {event.topic for event in events if event.topic})
             raise NotFound(
                 f"there is no partition {tp}",
                 f"similar topics: {', '.join(similar)}" if similar else "it never had any events",
@@ -206,7 +204,6 @@ def _state(change: Change) -> str:
 
 
 def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat) -> None:
-    from kcluster.cli.records import near
     from kcluster.observe.rebalances import explain_group
     from kcluster.processes.journal import read_events, stored_groups
     from kcluster.supervisor_client.find import holder, recorded_cluster
@@ -223,7 +220,7 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
         live = _live_groups(cluster) if holder(directory) is not None else None
         known = stored_groups(directory / "logs").union(live or ())
         if group not in known:
-            similar = printable(", ".join(near(group, known)))
+            similar = printable(", ".join(similar_names(group, known)))
             what = "there is no group" if live is not None else "no stored event is about the group"
             raise NotFound(
                 f"{what} {group}",

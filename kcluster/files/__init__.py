@@ -10,5 +10,6 @@ verify_transactions  a check of its transaction indexes
 verify_compacted     a comparison of the replicas of a compacted topic
 checked_replica      the replica, and what was found
 record_json          keys, values and headers of records as JSON fields
+record_template      records as text, in the format of `consume -f`
 encodings            text files as editors save them, for commands that read such files
 """

@@ -14,6 +14,7 @@ Server
 
 Client
 client        requests to any registry
+find_version  a version of a subject, or an error that names similar ones
 retries       when a request is repeated
 data_files    tells example data from JSON Schemas
 schema_files  registers and checks files, together with those to which they refer

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import records
 from kcluster.cli.consume import _line_format
 from kcluster.cli.reading import Isolation, Reading
 from kcluster.client_core.consumer import Consumed, From
+from kcluster.files import record_template
 from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
 from tests.commands import kcluster
@@ -79,7 +79,11 @@ def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(
 
     def printed(*, is_terminal: bool) -> list[bytes]:
         monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
-        forms = [(None, False), (records.format_of(r"\x1b[1m%k %h %s"), False), (None, True)]
+        forms = [
+            (None, False),
+            (record_template.parse_template(r"\x1b[1m%k %h %s"), False),
+            (None, True),
+        ]
         return [_line_format(each, None, is_json=is_json)(consumed) for each, is_json in forms]
 
     *texts, line = printed(is_terminal=False)

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from kcluster.cli import records
 from kcluster.cli.jsonl import Input, parsed
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
+from kcluster.files import record_template
 from kcluster.files.record_json import json_line
 from kcluster.model import TopicPartition
 from kcluster.wire.records import Header, Record
@@ -96,12 +96,12 @@ def test_a_line_that_is_not_a_record_is_refused_with_its_number(line: str) -> No
      ("ü\\n", "ü\n".encode()), ("\\", b"\\"), ("\\x1", b"\\x1")],
 )  # fmt: skip
 def test_escapes_are_those_of_a_shell(typed: str, unescaped: bytes) -> None:
-    assert records.unescaped(typed) == unescaped
+    assert record_template.unescaped(typed) == unescaped
 
 
 def test_a_format_is_checked_before_anything_is_read() -> None:
     consumed = Consumed(TopicPartition("t", 1), Record(None, b"k", [("h", b"x")], 9, 5))
-    parts = records.format_of("%t-%p@%o\\t%k=%s %S %T %h 100%%\\x1f")
-    assert records.formatted(parts, consumed) == b"t-1@5\tk= -1 9 h=x 100%\x1f"
+    parts = record_template.parse_template("%t-%p@%o\\t%k=%s %S %T %h 100%%\\x1f")
+    assert record_template.format_record(parts, consumed) == b"t-1@5\tk= -1 9 h=x 100%\x1f"
     with pytest.raises(UsageError, match="unknown field %q"):
-        records.format_of("%q")
+        record_template.parse_template("%q")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import jsonl, main, produce
+from kcluster.cli import jsonl, main, output, produce
 from kcluster.cli.schema_records import Decoder, encoding_parser
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
@@ -220,7 +220,7 @@ def test_a_saved_name_has_the_registry_but_no_secret(registry: Registry, run: Ru
 def test_json_lines_add_what_is_decoded_and_can_be_written_back(
     registry: Registry, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    decoder, tp = Decoder(registry.client), TopicPartition("orders", 0)
+    decoder, tp = Decoder(registry.client, output.note), TopicPartition("orders", 0)
     line = decoder.json_line(Consumed(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
     assert (json.loads(line)["decoded"], json.loads(line)["key_decoded"]) == ({"item": "tea"}, "k")
     assert jsonl.parsed(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
@@ -233,7 +233,7 @@ def test_json_lines_add_what_is_decoded_and_can_be_written_back(
 def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Registry) -> None:
     schemas = {"key": ("orders-key", None), "value": ("orders-value", None)}
     lines = produce._parser(produce.InputFormat.JSONL, None)
-    parse = encoding_parser(registry.client, "orders", schemas, lines, None)
+    parse = encoding_parser(registry.client, "orders", schemas, lines, None, output.note)
     for line, value in [
         (b'{"key": "7", "value": {"item": "tea"}}', TEA),
         (b'{"key": "7", "value": "old", "decoded": {"item": "tea"}}', TEA),
@@ -251,7 +251,9 @@ def test_produce_keeps_all_digits_of_a_decimal(registry: Registry, given: bytes)
     money = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
     entry = registry.add("prices-value", record("Price", sum=money))
     lines = produce._parser(produce.InputFormat.JSONL, None)
-    parse = encoding_parser(registry.client, "p", {"value": ("prices-value", None)}, lines, None)
+    parse = encoding_parser(
+        registry.client, "p", {"value": ("prices-value", None)}, lines, None, output.note
+    )
     found = parse(b'{"value": {"sum": %b}}' % given, 1)
     assert found is not None
     assert found.value is not None

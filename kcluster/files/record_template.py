@@ -1,0 +1,73 @@
+"""Formats records as text, with templates such as `%p %o %k %s\\n`, whose letters are kcat's."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from typing import Final
+
+from kcluster.client_core.places import ConsumerRecord
+from kcluster.errors import InvalidInput
+
+Template = list[str | bytes]
+"""A parsed template has the letters of fields as `str`, and the text between them as `bytes`."""
+
+FIELDS: Final[dict[str, Callable[[ConsumerRecord], bytes]]] = {
+    "t": lambda consumed: consumed.tp.topic.encode(),
+    "p": lambda consumed: b"%d" % consumed.tp.partition,
+    "o": lambda consumed: b"%d" % consumed.record.offset,
+    "k": lambda consumed: consumed.record.key or b"",
+    "s": lambda consumed: consumed.record.value or b"",
+    "T": lambda consumed: b"%d" % consumed.record.timestamp,
+    "h": lambda consumed: b",".join(b"%s=%s" % (n.encode(), v or b"") for n, v in consumed.headers),
+    "K": lambda consumed: b"%d" % (-1 if consumed.key is None else len(consumed.key)),
+    "S": lambda consumed: b"%d" % (-1 if consumed.value is None else len(consumed.value)),
+    "d": lambda consumed: b"%d" % getattr(consumed, "delivery_count", 1),
+}
+"""The content of each field, by its letter. %T is in ms, and %d is the delivery count of a share
+group. %K and %S are the sizes of key and value."""
+
+_ESCAPE = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)", re.DOTALL)
+_ESCAPES = {
+    b"n": b"\n", b"t": b"\t", b"r": b"\r", b"0": b"\0", b"a": b"\a", b"b": b"\b", b"e": b"\x1b",
+    b"f": b"\f", b"v": b"\v", b"\\": b"\\",
+}  # fmt: skip
+
+
+def unescaped(text: str) -> bytes:
+    """The bytes of `text`, with escapes as in a shell's $'...' replaced: \\t, \\n, \\x1f, \\\\ and
+    so on. A backslash before any other character is kept."""
+
+    def replaced(found: re.Match[bytes]) -> bytes:
+        if len(found[1]) == 3:
+            return bytes([int(found[1][1:], 16)])
+        return _ESCAPES.get(found[1], found[0])
+
+    return _ESCAPE.sub(replaced, os.fsencode(text))
+
+
+def parse_template(text: str) -> Template:
+    """Parse a template. %% is a percent sign. Raises InvalidInput for an unknown letter."""
+    parts: Template = []
+    for index, piece in enumerate(re.split("%(.?)", text, flags=re.DOTALL)):
+        if index % 2 == 0:
+            parts.append(unescaped(piece))
+        elif piece in ("%", ""):
+            parts.append(b"%")
+        elif piece in FIELDS:
+            parts.append(piece)
+        else:
+            raise InvalidInput(
+                f"the format has an unknown field %{piece}",
+                f"known fields are %{' %'.join(FIELDS)} %%",
+                "kcluster consume TOPIC -f '%p %o %k %s\\n'",
+            )
+    return parts
+
+
+def format_record(template: Template, consumed: ConsumerRecord) -> bytes:
+    """Return the text of a record."""
+    return b"".join(
+        part if isinstance(part, bytes) else FIELDS[part](consumed) for part in template
+    )

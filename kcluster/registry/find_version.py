@@ -1,0 +1,28 @@
+"""Finds a version of a subject for a user, with errors that name what exists instead."""
+
+from __future__ import annotations
+
+from kcluster.command_hints import naming
+from kcluster.errors import NotFound
+from kcluster.model import printable, similar_names
+from kcluster.registry.client import Entry, Refused, RegistryClient
+from kcluster.registry.errors import Code
+
+
+def find_version(client: RegistryClient, subject: str, version: int | None = None) -> Entry:
+    """Return this version of a subject, or the latest one. Raises NotFound, which names similar
+    subjects or the existing versions."""
+    try:
+        return client.version(subject, version)
+    except Refused as refusal:
+        if refusal.code == Code.NO_VERSION and version is not None:
+            what = f"subject {subject} has no version {version}"
+            why = f"its versions are {', '.join(map(str, client.versions(subject)))}"
+            hint = naming("schema show", subject)
+        elif refusal.code == Code.NO_SUBJECT:
+            similar = ", ".join(similar_names(subject, client.subjects()))
+            what, hint = f"there is no subject {subject}", "kcluster schema ls"
+            why = similar and f"similar names: {similar}"
+        else:
+            raise
+    raise NotFound(what, printable(why), hint)
