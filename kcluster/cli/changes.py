@@ -8,7 +8,7 @@ has decided that it only reads. `client/read_only.py` checks each request once m
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from kcluster import command_hints
@@ -42,16 +42,19 @@ CLUSTERS: Final = {"bench compare": ("first", "second"), "copy": ()}
 """The parameters that name the clusters of a command, where that is not -c. For `copy`, only
 `login.side` knows which cluster is the target, and the plan names it."""
 
-QUESTIONS: Final = {
-    "topic delete": "delete topic {names} and all records",
-    "topic trim": "delete the records of {name} before {before}",
-    "group delete": "delete group {names} and all offsets",
-    "group reset": "replace the offsets of group {name}",
-    "acl rm": "remove all ACLs that match these options",
-    "schema delete": "{how}delete {versions} of subject {subject}",
+QUESTIONS: Final[dict[str, Callable[..., str]]] = {
+    "topic delete": lambda names, **_: f"delete topic {', '.join(names)} and all records",
+    "topic trim": lambda name, before, **_: f"delete the records of {name} before {before}",
+    "group delete": lambda names, **_: f"delete group {', '.join(names)} and all offsets",
+    "group reset": lambda name, **_: f"replace the offsets of group {name}",
+    "acl rm": lambda **_: "remove all ACLs that match these options",
+    "schema delete": lambda subject, version, permanent, **_: (
+        f"{'permanently ' * permanent}delete {f'version {version}' if version else 'all versions'}"
+        f" of subject {subject}"
+    ),
 }
-"""The commands that delete something in any Kafka cluster, and what each asks. `transaction abort`
-asks for every cluster."""
+"""The commands that delete something in any Kafka cluster, each with a function that makes its
+question from its parameters. `transaction abort` asks for every cluster."""
 
 
 def options(
@@ -110,8 +113,5 @@ def _confirm(command: str, context: Any, where: str) -> None:
     is_answered = context.get_parameter_source("yes").name == "COMMANDLINE"
     if is_answered or sys.stdin is None or not sys.stdin.isatty():
         return
-    values = context.params | {"names": ", ".join(context.params.get("names", ()))}
-    values["how"] = "permanently " if values.get("permanent") else ""
-    values["versions"] = f"version {values['version']}" if values.get("version") else "all versions"
-    if not output.confirms(f"in {where}: {QUESTIONS[command].format_map(values)}?"):
+    if not output.confirms(f"in {where}: {QUESTIONS[command](**context.params)}?"):
         raise UsageError("nothing was changed", f"{command} has to be confirmed", "--yes")

@@ -92,7 +92,7 @@ def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
                 if problem.code is ErrorCode.CORRUPT_MESSAGE:
                     output.note(str(problem))
                     continue
-                if str(problem).startswith(f"group {group}: "):
+                if problem is consumer._core.problem:
                     hint = f"kcluster group ls{reading.at}"
                     raise UsageError(str(problem), problem.code.name, hint) from None
                 raise

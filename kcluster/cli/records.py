@@ -26,10 +26,15 @@ def reach(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
             transport.close()
 
 
-def refusal(code: ErrorCode, message: str, topic: str, at: str) -> UsageError:
-    """The error to show for a broker's error code. `at`: the result of `kafka.where`, for hints."""
+def refusal(
+    code: ErrorCode, message: str, topic: str, at: str, *, lacks_topic: bool = False, size: int = 0
+) -> UsageError:
+    """Return the error to show for an error code. `at` is the result of `kafka.where`.
+
+    UNKNOWN_TOPIC_OR_PARTITION is about the whole topic with `lacks_topic`, or without a message.
+    `size` is the size of a batch with the refused record, if that is known."""
     match code:
-        case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if "partitions 0 to" in message:
+        case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if message and not lacks_topic:
             return NotFound(message, code.name, f"kcluster topic describe {topic}{at}")
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.LEADER_NOT_AVAILABLE:
             return NotFound(
@@ -50,7 +55,7 @@ def refusal(code: ErrorCode, message: str, topic: str, at: str) -> UsageError:
             return UsageError(
                 f"a record is larger than topic {topic} allows",
                 code.name,
-                f"kcluster topic alter {topic} -X max.message.bytes=...{at}",
+                f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{at}",
             )
         case (
             ErrorCode.TOPIC_AUTHORIZATION_FAILED

@@ -39,7 +39,7 @@ LARGE_BYTES = 32 << 10
 """For records with a value of at least this size, the line number is kept, because a broker may
 refuse them as too large."""
 
-BATCH_OVERHEAD_BYTES = 1000
+OVERHEAD_BYTES = 1000
 """Generous size of a batch with one record, without its key and value."""
 
 GIVE_UP_S = 2.0
@@ -85,6 +85,8 @@ class Sender:
         self._last: Delivered | None = None
         self._failed: Input | None = None
         """The first record that was refused, if it was large or named its partition."""
+        self._has_partition = False
+        """Whether a refused record had a partition, so that its topic is not what is missing."""
         self._has_warned_of_seconds = False
         self._commits = False
         """The records are in a transaction, and it will be committed."""
@@ -128,7 +130,7 @@ class Sender:
 
     @uninterrupted
     def _poll(self, timeout_ms: int) -> None:
-        self._take(self._producer.poll(timeout_ms))
+        self._check(self._producer.poll(timeout_ms))
 
     @uninterrupted
     def send(
@@ -162,7 +164,7 @@ class Sender:
             while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
                 self._poll(left_ms)
         elif self._sent % RESULT_CHECK_RECORDS == 0:
-            self._take(self._producer.take())
+            self._check(self._producer.take())
 
     def finish(self) -> None:
         """Wait until all records are acknowledged, and print how many there were."""
@@ -172,7 +174,7 @@ class Sender:
             output.note("")
             self.give_up()
             return
-        except UsageError as problem:
+        except (UsageError, ApiError) as problem:
             self.fail(problem)
         self._report()
 
@@ -186,17 +188,16 @@ class Sender:
     def fail(self, problem: UsageError | ApiError) -> None:
         """Raise the error, with the number of records that were written before it."""
         self._wait_for_in_flight()
+        failed, size = self._failed, 0
+        if failed is not None:
+            size = len(failed.value or b"") + len(failed.key or b"") + OVERHEAD_BYTES
         if problem.__class__ is ApiError:
-            problem = records.refusal(problem.code, str(problem), self._topic, self._at)
+            refused = problem.code, str(problem), self._topic, self._at
+            problem = records.refusal(*refused, lacks_topic=not self._has_partition, size=size)
         if isinstance(problem, ApiError):
             raise self._transaction_failed(problem) from None
         why = f"{problem.why}; {self._so_far()}" if problem.why else self._so_far()
-        hint = problem.hint
-        if self._failed is not None:
-            why = f"line {self._failed.number}: {why}"
-            size = len(self._failed.value or b"") + len(self._failed.key or b"")
-            hint = hint.replace("bytes=...", f"bytes={size + BATCH_OVERHEAD_BYTES}")
-        raise problem.reworded(why=why, hint=hint) from None
+        raise problem.reworded(why=f"line {failed.number}: {why}" if failed else why) from None
 
     def _transaction_failed(self, problem: ApiError) -> UsageError:
         """The error for a transaction that could not begin or was not committed. The message of
@@ -212,11 +213,11 @@ class Sender:
 
     @uninterrupted
     def _flush(self) -> None:
-        """Wait until all records are acknowledged. UsageError if one is refused, or if the brokers
-        do not answer in time."""
+        """Wait until all records are acknowledged. Raises ApiError if one is refused, and UsageError
+        if the brokers do not respond in time."""
         timeout_ms = self._settings.delivery_timeout_ms + self._settings.request_ms
         is_done = self._producer.flush(timeout_ms / 1000 + LATE_S)
-        self._take(self._producer.take())
+        self._check(self._producer.take())
         self._producer._raise_failure()
         if not is_done:
             raise UsageError(
@@ -227,26 +228,24 @@ class Sender:
 
     def _wait_for_in_flight(self) -> None:
         self._producer.flush(GIVE_UP_S)
-        for event in self._producer.take():
-            if isinstance(event, Delivered):
-                self._count(event)
+        self._count(self._producer.take())
 
-    def _take(self, events: list[Delivered | Failed]) -> None:
-        """Count acknowledged records. UsageError, which ends the command, for a refused one."""
-        refused: Failed | None = None
+    def _check(self, events: list[Delivered | Failed]) -> None:
+        """Count acknowledged records. A refused one raises ApiError, which ends the command."""
+        if refused := self._count(events):
+            raise _RecordRefused if self._commits else ApiError(refused.code, refused.message)
+
+    def _count(self, events: list[Delivered | Failed]) -> Failed | None:
+        """Count acknowledged records, and return the first batch that was refused."""
+        refused = None
         for event in events:
             if isinstance(event, Delivered):
-                self._count(event)
+                self._acknowledged += event.count
+                self._last = event
             else:
+                self._has_partition |= event.partition >= 0
                 refused = refused or event
-        if refused is not None and self._commits:
-            raise _RecordRefused
-        if refused is not None:
-            raise records.refusal(refused.code, refused.message, self._topic, self._at)
-
-    def _count(self, event: Delivered) -> None:
-        self._acknowledged += event.count
-        self._last = event
+        return refused
 
     def _remember_if_refused(self, record: Input) -> Callable[[Delivery], None]:
         def on_delivery(delivery: Delivery) -> None:
