@@ -213,8 +213,8 @@ class Sender:
 
     @uninterrupted
     def _flush(self) -> None:
-        """Wait until all records are acknowledged. Raises ApiError if one is refused, and UsageError
-        if the brokers do not respond in time."""
+        """Wait until all records are acknowledged. Raises ApiError if one is refused, and
+        UsageError if the brokers do not respond in time."""
         timeout_ms = self._settings.delivery_timeout_ms + self._settings.request_ms
         is_done = self._producer.flush(timeout_ms / 1000 + LATE_S)
         self._check(self._producer.take())
