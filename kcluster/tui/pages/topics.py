@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from kcluster.client.admin import Admin
 from kcluster.config.topics import TOPIC_SETTINGS
-from kcluster.errors import UsageError
+from kcluster.errors import KclusterError
 from kcluster.tui import figures, keys, topic_actions
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
@@ -86,6 +86,7 @@ class Topics(ListPage[TopicFigures]):
             self.nothing = "no topics that this user may see"
         self._admin: Admin | None = None
         self._subjects: frozenset[str] = frozenset()
+        self._is_fetching_subjects = False
 
     # --- data -----------------------------------------------------------------------------
 
@@ -121,15 +122,19 @@ class Topics(ListPage[TopicFigures]):
             found.sort(key=lambda topic: topic.name)
         found.sort(key=lambda topic: topic.is_internal)
 
-    def fetch(self) -> Mapping[str, str]:
-        if self.view.registry is not None:
-            with suppress(UsageError):  # The page of the schemas says what has failed.
-                self._subjects = frozenset(self.view.registry.subjects())
-        return self._fetch_defaults()
+    def _fetch_subjects(self) -> None:
+        """Fetch the subjects. This has a thread of its own, because a registry may be slow."""
+        assert self.view.registry is not None
+        with suppress(KclusterError, OSError):  # The page of the schemas says what has failed.
+            self._subjects = frozenset(self.view.registry.subjects())
+        self._is_fetching_subjects = False
 
-    def _fetch_defaults(self) -> Mapping[str, str]:
+    def fetch(self) -> Mapping[str, str]:
         """The settings that topics take from the brokers. For each setting of retention, a topic
         is described that has no value of its own."""
+        if self.view.registry is not None and not self._is_fetching_subjects:
+            self._is_fetching_subjects = True
+            self.host.work(self._fetch_subjects, lambda _: None)
         snapshot = self.view.snapshot
         if snapshot is None or self._are_settings_refused:
             return {}
@@ -163,9 +168,6 @@ class Topics(ListPage[TopicFigures]):
             self._admin = None
 
     # --- rows -----------------------------------------------------------------------------
-
-    def title(self) -> str:
-        return "topics"
 
     def rows(self) -> Sequence[TopicFigures]:
         return self._found

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Sequence
+from unittest import mock
 
 import pytest
 
@@ -143,3 +145,12 @@ def test_a_topic_shows_its_subjects_and_their_latest_schemas(screen: Screen) -> 
         )  # fmt: skip
     assert "price" not in text and "other-value" not in text
     screen.see(LARGE, *choose, "i", ["cannot reach the schema registry"])
+
+
+def test_a_slow_registry_does_not_delay_the_defaults_of_retention(screen: Screen) -> None:
+    responds = threading.Event()
+    screen.view.registry = mock.Mock(subjects=lambda: responds.wait(60) and ["made-value"])
+    try:
+        screen.see(LARGE, "T", *"/made", "enter", [" 1d "], responds.set, ["subjects  made-value"])
+    finally:
+        responds.set()
