@@ -4,6 +4,7 @@ start     draws a `first_picture`, and then imports the application, which takes
 app       the application: passes keys and clicks on, and opens pages
 pages/    the pages, one file each, with their keys, lines and feeds; a new one goes into `BAR`
 page      what a page is; `list_page` and `scroll_page` have what lists and texts share
+          `page_sources` has their connections, and reads the journal for them
 dialog    menus, forms and prompts, which take all keys until they are answered
 frame     puts the bar, the health of the cluster, a page and the last line together
 view      the data on the screen: last snapshot, traffic, events, selected broker

@@ -134,7 +134,7 @@ class Top(App[str]):
         while self._watch is not None and not self._watch.found.empty():
             match self._watch.found.get():
                 case str(problem):
-                    self.view.set_problem(problem)
+                    self.view.problem = problem
                     self.draw()
                 case update:
                     self.update(update)

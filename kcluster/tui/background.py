@@ -13,7 +13,6 @@ import select
 import sys
 import termios
 import time
-from types import TracebackType
 
 QUESTION = b"\x1b]11;?\x1b\\\x1b[c"
 COLOUR = re.compile(rb"\x1b\]11;rgba?:([0-9a-f]+)/([0-9a-f]+)/([0-9a-f]+)", re.IGNORECASE)
@@ -37,12 +36,7 @@ class Background:
         os.write(self._terminal, QUESTION)
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        at: TracebackType | None,
-    ) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         # What was typed meanwhile is for the application. But a late answer would look like keys.
         how = termios.TCSADRAIN if self._is_answered else termios.TCSAFLUSH
         termios.tcsetattr(self._terminal, how, self._before)

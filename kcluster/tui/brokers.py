@@ -59,11 +59,7 @@ def _seen_state(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
     """As `state_of`. An external cluster may still list a broker that the screen cannot reach."""
-    if (
-        snapshot.external is not None
-        and status.state == "running"
-        and id in snapshot.external.silent
-    ):
+    if status.state == "running" and snapshot.external and id in snapshot.external.silent:
         return symbols.warns, "no answer", "warn"
     return state_of(status, snapshot.at_ms, symbols)
 
@@ -186,12 +182,7 @@ def table(view: View, width: int, height: int, *, with_coordinator: bool) -> lis
     fixed += 17 * has_process
     spare = max(0, inner - fixed)
     graph = min(40, spare) if spare >= 4 else 0
-    head = (
-        Row()
-        .add(" ID ")
-        .add(f"{'STATE':<{STATE}}")
-        .add(f"{'CPU':>5}{'RSS':>6}" if has_process else "")
-    )
+    head = Row().add(f" ID {'STATE':<{STATE}}").add(f"{'CPU':>5}{'RSS':>6}" if has_process else "")
     head.add(" " * graph).add(f"{'IN/s':>6}{'OUT/s':>6}").add("  DISK" if has_process else "")
     head.add(f"{'LOGS':>6}{'SEG':>5}{'LEADS':>6}{'LAG':>7}")
     rows = [head.line(base="dim")]
@@ -294,11 +285,7 @@ def card_at(view: View, width: int, x: int) -> int:
 
 def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
     own = snapshot.coordinator
-    is_selected = view.selected == COORDINATOR
-    row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
-    row.add(f"{view.coordinator_key}  ", "title" if is_selected else "").extend(
-        _state(own, snapshot, view.symbols)
-    )
+    row = _row_head(view, COORDINATOR, view.coordinator_key, own)
     row.add(right(percent(view.traffic.get(COORDINATOR)), 5))
     row.add(right(figures.size(own.rss) if own.pid else "-", 6)).add("  coordinator", "dim")
     if own.metadata_offset is not None:
@@ -306,20 +293,18 @@ def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
     return row.line()
 
 
-def _state(
-    status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
-) -> Line:
-    symbol, state, style = state_of(status, snapshot.at_ms, symbols)
-    return ((left(f"{symbol} {state.removesuffix(' ago')}", STATE), style),)
+def _row_head(view: View, id: int, name: str, status: BrokerStatus | CoordinatorStatus) -> Row:
+    """The first columns of the row of a process: the cursor, its id and its state."""
+    assert view.snapshot is not None
+    symbol, state, style = state_of(status, view.snapshot.at_ms, view.symbols)
+    row = Row().add(view.symbols.cursor if view.selected == id else " ", "focus")
+    row.add(f"{name:<3}", "title" if view.selected == id else "")
+    return row.add(left(f"{symbol} {state.removesuffix(' ago')}", STATE), style)
 
 
 def _broker_row(view: View, broker: BrokerStatus, graph: int, *, has_process: bool) -> Line:
-    assert view.snapshot is not None
     traffic = view.traffic[broker.id]
-    is_selected = view.selected == broker.id
-    row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
-    row.add(f"{broker.id:<3}", "title" if is_selected else "")
-    row.extend(_state(broker, view.snapshot, view.symbols))
+    row = _row_head(view, broker.id, str(broker.id), broker)
     if has_process:
         row.add(right(percent(traffic) if broker.pid else "-", 5))
         row.add(right(figures.size(broker.rss) if broker.pid else "-", 6))

@@ -15,7 +15,6 @@ import signal
 import termios
 import threading
 from collections.abc import Callable, Iterable
-from types import TracebackType
 from typing import Final, NoReturn, Self
 
 from kcluster.tui.outbox import Outbox
@@ -63,12 +62,7 @@ class Ending:
         self._thread.start()
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        at: TracebackType | None,
-    ) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None and (self.signal or self._has_input_ended()):
             self._end_now()  # the terminal may not take the text of the error
         self._kill()

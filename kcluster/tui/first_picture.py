@@ -6,7 +6,7 @@ picture: see `terminal.py`. After an error in between, leaving the `with` block 
 
 from __future__ import annotations
 
-from types import SimpleNamespace, TracebackType
+from types import SimpleNamespace
 from typing import Any
 
 from rich.console import Console
@@ -27,12 +27,7 @@ class FirstPicture:
     def __enter__(self) -> FirstPicture:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        at: TracebackType | None,
-    ) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None and self.is_shown:
             self._console.set_alt_screen(False)
             self._console.show_cursor(True)

@@ -107,11 +107,8 @@ class Frame:
         at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(over)) // 2)
         self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(over))
         for place, line in enumerate(over, at_y):
-            before, behind = (
-                to_width(lines[place], at_x),
-                to_width(lines[place], at_x + wide, is_rest=True),
-            )
-            lines[place] = (*before, *line, *behind)
+            behind = to_width(lines[place], at_x + wide, is_rest=True)
+            lines[place] = (*to_width(lines[place], at_x), *line, *behind)
 
 
 def _too_small(width: int, height: int) -> list[Line]:

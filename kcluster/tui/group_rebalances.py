@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 
 from kcluster.command_hints import quoted, typed
 from kcluster.model import OFFSETS_TOPIC, counted
 from kcluster.observe.local_time import clock
 from kcluster.observe.rebalances import GroupHistory, Said, explain_group, is_about, lines_of
 from kcluster.observe.returns import returned_lines
-from kcluster.processes.journal import read_events
-from kcluster.tui.lines import Line, clean
-from kcluster.tui.partition_files import READING_SHARE
+from kcluster.tui.lines import Line, clean, labelled
+from kcluster.tui.page_sources import JournalSummary
 from kcluster.tui.partition_why import wrapped
 from kcluster.wire.events import ClusterEvent
 
@@ -24,31 +21,13 @@ STYLES = {"head": "label", "late": "bad", "move": "", "step": "", "summary": "wa
 """The style of each kind of line."""
 
 
-class GroupJournal:
-    """Reads the journal again when the screen has seen a new event that may concern the group."""
+def group_journal(group: str) -> JournalSummary[GroupHistory]:
+    """Return a reader of the history of a group."""
 
-    def __init__(self, group: str) -> None:
-        self._group = group
-        self._history: GroupHistory | None = None
-        self._read_to = 0
-        """The sequence number of the last event that was read."""
-        self._read_again_s = 0.0
+    def is_relevant(event: ClusterEvent) -> bool:
+        return (event.type == "election" and event.topic == OFFSETS_TOPIC) or is_about(event, group)
 
-    def find(self, directory: Path, recent: Iterable[ClusterEvent]) -> GroupHistory:
-        began_s = time.monotonic()
-        if self._history is None or (
-            began_s >= self._read_again_s and any(map(self._is_new, recent))
-        ):
-            events = list(read_events(directory))
-            self._read_to = events[-1].seq if events else 0
-            self._history = explain_group(events, self._group, clock)
-            ended_s = time.monotonic()
-            self._read_again_s = ended_s + READING_SHARE * (ended_s - began_s)
-        return self._history
-
-    def _is_new(self, event: ClusterEvent) -> bool:
-        is_election = event.type == "election" and event.topic == OFFSETS_TOPIC
-        return event.seq > self._read_to and (is_election or is_about(event, self._group))
+    return JournalSummary(lambda events: explain_group(events, group, clock), is_relevant)
 
 
 def history_rows(history: GroupHistory, width: int) -> list[Line]:
@@ -75,9 +54,8 @@ def event_rows(events: Sequence[ClusterEvent], width: int) -> list[Line]:
     return [row for each in newest for row in _rows(Said(each.at_ms, "head", each.text), width)]
 
 
-def _rows(said: Said, width: int) -> Iterator[Line]:
+def _rows(said: Said, width: int) -> list[Line]:
     at = f" {'' if said.at_ms is None else clock(said.at_ms):12}  "
     indent = "" if said.kind == "head" else "  "
-    for text in wrapped(clean(said.text), width - len(at) - len(indent)):
-        yield (at, "dim"), (indent + text, STYLES[said.kind])
-        at = " " * len(at)
+    texts = wrapped(clean(said.text), width - len(at) - len(indent))
+    return labelled((at, "dim"), (indent + text for text in texts), STYLES[said.kind])

@@ -13,7 +13,7 @@ from kcluster.tui import figures
 from kcluster.tui.group_course import CELL_MS, Course
 from kcluster.tui.group_watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import deleted, idle, name, why
-from kcluster.tui.lines import Line, Row, clean, cut_partition, left, right, width_of
+from kcluster.tui.lines import Line, Row, clean, cut_partition, labelled, left, right, width_of
 from kcluster.tui.symbols import Symbols, block
 
 if TYPE_CHECKING:
@@ -124,10 +124,7 @@ def summary(
 def _labelled(label: str, text: str, width: int, style: str = "") -> list[Line]:
     """The text in as many lines as it needs, the first of them with a label."""
     parts = textwrap.wrap(clean(text), max(20, width - LABEL - 1)) or [""]
-    return [
-        ((left(f" {label}" if not place else "", LABEL), "label"), (part, style))
-        for place, part in enumerate(parts)
-    ]
+    return labelled((left(f" {label}", LABEL), "label"), parts, style)
 
 
 # --- members and partitions ---------------------------------------------------------------

@@ -22,9 +22,8 @@ from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.find import connect
 from kcluster.tui.group_course import NOBODY_READS, Course, Outlook
+from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
 
 if TYPE_CHECKING:
@@ -66,8 +65,8 @@ class GroupFeed:
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self._admin: Admin | None = None
-        self._sources: tuple[ControlClient, BusClient] | None = None
+        self.connections = PageConnections(view, GROUPS_MS)
+        self._last_admin: Admin | None = None
         self._listed: list[GroupListing] = []
         self._list_at = 0.0
         """When the groups are listed again."""
@@ -79,10 +78,8 @@ class GroupFeed:
     def fetch(self, shown: Collection[str]) -> Found:
         """`shown`: the names of the groups on the screen. New groups are described, too."""
         began_s = time.thread_time()
-        is_first = self._admin is None
-        if self._admin is None:
-            self._admin = self._view.admin(GROUPS_MS)
-        admin = self._admin
+        admin = self.connections.admin()
+        is_first, self._last_admin = admin is not self._last_admin, admin
         is_whole = time.monotonic() >= self._whole_at
         known = {each.group for each in self._listed}
         listed = None
@@ -111,18 +108,8 @@ class GroupFeed:
             return {}
         from kcluster.observe.shares import in_flight  # noqa: PLC0415 - few have share groups
 
-        if self._sources is None:
-            self._sources = connect(self._view.name), BusClient()
-        found = in_flight(*self._sources, names[0] if len(names) == 1 else None)
+        found = in_flight(*self.connections.processes(), names[0] if len(names) == 1 else None)
         return {name: found.get(name, {}) for name in names}
-
-    def close(self) -> None:
-        for source in self._sources or ():
-            source.close()
-        self._sources = None
-        if self._admin is not None:
-            self._admin.close()
-            self._admin = None
 
 
 @dataclass(slots=True)
@@ -257,6 +244,4 @@ class GroupWatch:
 
     def _leader(self, tp: TopicPartition) -> ReplicaStatus | None:
         status = self.partitions.get(tp)
-        if status is None:
-            return None
-        return next((each for each in status.replicas if each.broker == status.leader), None)
+        return None if status is None else status.leader_replica

@@ -124,6 +124,13 @@ def fit(line: Line, width: int) -> Line:
     return Row().extend(line).line(width)
 
 
+def labelled(label: Span, texts: Iterable[str], style: str = "") -> list[Line]:
+    """Return a line for each text. The first begins with the label, and the others with as many
+    blanks."""
+    blanks = (" " * width_of(label[0]), label[1])
+    return [(blanks if place else label, (text, style)) for place, text in enumerate(texts)]
+
+
 def box(
     title: str,
     rows: Sequence[Line],

@@ -81,11 +81,7 @@ def _window(
 ) -> tuple[int, int, int]:
     """(index of the first row that is shown, number of rows that fit, index of the cursor)."""
     room = height - 3 - (height >= WITH_LEGEND)
-    cursor = partitions.cursor
-    at = 0
-    if cursor is not None:
-        places = (at for at, row in enumerate(rows) if (row.topic, row.partition) == cursor)
-        at = next(places, 0)
+    at = partitions.cursor_index()
     return max(0, min(at - room // 2, len(rows) - room)), room, at
 
 
@@ -130,26 +126,14 @@ def _columns(
 
 
 def _head(view: View, brokers: list[int], name: int, cell: int) -> Line:
-    row = (
-        Row()
-        .add("  ")
-        .add(left("PARTITION", name), "dim")
-        .add(right("HIGH-WM ", HIGH_WATERMARK), "dim")
-    )
+    row = Row().add("  ").add(left("PARTITION", name) + right("HIGH-WM ", HIGH_WATERMARK), "dim")
     for id in brokers:
         style = "title" if id == view.selected else "dim"
-        if cell >= FULL:
-            bar = cell - FULL_REST
-            row.add(" ").add(left(f"B{id}", 3), style).add(
-                left("segments" if bar > 9 else "segs", bar - 1), "dim"
-            )
-            row.add(right("size", 7) + " " + right("lag", 4) + " ", "dim")
-        elif cell >= WITHOUT_SIZE:
-            bar = cell - SHORT_REST
-            row.add(" ").add(left(f"B{id}", 3), style).add(
-                left("segments" if bar > 9 else "segs", bar + 2), "dim"
-            )
-            row.add("lag ", "dim")
+        if cell >= WITHOUT_SIZE:
+            bar = _bar_width(cell)
+            title = left("segments" if bar > 9 else "segs", bar - 1 if cell >= FULL else bar + 2)
+            row.add(" ").add(left(f"B{id}", 3), style).add(title, "dim")
+            row.add("   size  lag " if cell >= FULL else "lag ", "dim")
         elif cell >= WITHOUT_BAR:
             row.add(" ").add(left(f"B{id}", cell - 6), style).add(right("lag", 5), "dim")
         else:
@@ -243,16 +227,15 @@ def _cell(
         return
     row.add(" ").add(f"{letter} ", style)
     if cell >= WITHOUT_SIZE:
-        bar = cell - (FULL_REST if cell >= FULL else SHORT_REST)
-        row.extend(segments(replica, biggest, bar, symbols))
-        row.add("  ")
-        if cell >= FULL:
-            row.add(right(figures.size(replica.size), 5) + " ")
-            row.add(right(figures.count(replica.lag), 4) + " ", _lag_style(replica))
-        else:
-            row.add(right(figures.count(replica.lag), 4) + " ", _lag_style(replica))
-    else:
-        row.add(right(figures.count(replica.lag), cell - 4) + " ", _lag_style(replica))
+        row.extend(segments(replica, biggest, _bar_width(cell), symbols)).add("  ")
+    if cell >= FULL:
+        row.add(right(figures.size(replica.size), 5) + " ")
+    lag = right(figures.count(replica.lag), 4 if cell >= WITHOUT_SIZE else cell - 4)
+    row.add(f"{lag} ", _lag_style(replica))
+
+
+def _bar_width(cell: int) -> int:
+    return cell - (FULL_REST if cell >= FULL else SHORT_REST)
 
 
 def _lag_style(replica: ReplicaStatus) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.history import STEP_MS
-from kcluster.tui.view import View
+from kcluster.tui.view import View, next_of
 
 NOISE = 100
 """A replica in the ISR is always behind by a few records. Up to this number they do not change the
@@ -56,22 +56,20 @@ class PartitionRows:
     def chosen(self) -> PartitionStatus | None:
         """The partition under the cursor."""
         rows = self.all()
-        for row in rows:
-            if (row.topic, row.partition) == self.cursor:
-                return row
-        return rows[0] if rows else None
+        return rows[self.cursor_index()] if rows else None
+
+    def cursor_index(self) -> int:
+        """The position of the cursor in `all`; 0 when its partition is not there."""
+        places = (at for at, p in enumerate(self.all()) if (p.topic, p.partition) == self.cursor)
+        return 0 if self.cursor is None else next(places, 0)
 
     def move(self, by: int) -> None:
-        rows = self.all()
-        if not rows:
-            return
-        keys = [(row.topic, row.partition) for row in rows]
-        at = keys.index(self.cursor) if self.cursor in keys else 0
-        self.cursor = keys[max(0, min(len(keys) - 1, at + by))]
+        if rows := self.all():
+            row = rows[max(0, min(len(rows) - 1, self.cursor_index() + by))]
+            self.cursor = row.topic, row.partition
 
     def reorder(self) -> None:
-        orders = list(_ORDERS)
-        self.order = orders[(orders.index(self.order) + 1) % len(orders)]
+        self.order = next_of(list(_ORDERS), self.order)
 
 
 def worst_lag(partition: PartitionStatus) -> int:

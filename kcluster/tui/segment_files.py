@@ -67,18 +67,14 @@ def _bytes_of(path: Path) -> int | None:
 def stored(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> ReplicaStatus:
     """The state of a replica whose broker does not run, from its files. What the broker reported
     last may be older, or missing. `directory` is that of the broker."""
-    segments = []
-    for log in _logs(directory / str(tp)):
-        size = _bytes_of(log)
-        if size is not None:
-            segments.append((int(log.stem), size))
+    logs = _logs(directory / str(tp))
+    segments = [(int(log.stem), size) for log in logs if (size := _bytes_of(log)) is not None]
     if not segments or segments[-1][1] > READ_MAX:
         return replica
     base, size = segments[-1]
-    start = replica.log_start
     return msgspec.structs.replace(
         replica,
-        log_start=max(segments[0][0], 0 if start is None else start),
+        log_start=max(segments[0][0], replica.log_start or 0),
         log_end=_end_of(directory / str(tp) / f"{base:020d}{LOG}", size),
         size=sum(size for _, size in segments),
         segments=segments,

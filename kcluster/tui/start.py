@@ -43,7 +43,7 @@ class Opening:
         except queue.Empty:
             return
         if isinstance(found, str):
-            self._view.set_problem(found)
+            self._view.problem = found
         else:
             self._view.update(found)
             picture.show(self._view)

@@ -7,7 +7,7 @@ frozen, the view collects them without showing them, and catches up afterwards.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -97,7 +97,7 @@ class View:
     """The schema registry with which keys and values are decoded."""
     snapshot: ClusterSnapshot | None = None
     problem: str = ""
-    """Why there are no updates; empty while they arrive."""
+    """Why there are no updates; empty while they arrive. The last state stays visible, dimmed."""
     traffic: dict[int, Traffic] = field(default_factory=dict)
     past: deque[ClusterSnapshot] = field(default_factory=lambda: deque(maxlen=PAST_MAX))
     """Snapshots of the last seconds, from which pages compute rates. The newest is last."""
@@ -186,11 +186,6 @@ class View:
         for event in events:
             self.recent_events.append(event)
             self.outages.apply(event)
-
-    def set_problem(self, problem: str) -> None:
-        """There are no updates any more, because of `problem`. The last state stays visible, marked
-        as old."""
-        self.problem = problem
 
     def add_event(self, event: ClusterEvent) -> None:
         """Add an event about something that this screen did."""
@@ -322,12 +317,13 @@ class View:
         return [event for event in self.recent_events if event.type == self.level or event.seq < -1]
 
     def next_level(self) -> None:
-        self.level = _after(EXTERNAL_LEVELS if self.is_external else LEVELS, self.level)
+        self.level = next_of(EXTERNAL_LEVELS if self.is_external else LEVELS, self.level)
 
     def show_note(self, text: str, style: str = "") -> None:
         self.note, self.note_style = clean(text), style
         self.note_ms = self.snapshot.at_ms if self.snapshot is not None else 0
 
 
-def _after(values: tuple[str, ...], value: str) -> str:
+def next_of(values: Sequence[str], value: str) -> str:
+    """Return the value after this one, or the first one after the last."""
     return values[(values.index(value) + 1) % len(values)]

@@ -228,7 +228,7 @@ def test_the_screen_follows_the_size_of_the_terminal() -> None:
 
 def test_the_screen_says_when_the_supervisor_does_not_answer() -> None:
     view = examples.view_after_a_kill()
-    view.set_problem("the supervisor of cluster dev is silent; try: kcluster ls")
+    view.problem = "the supervisor of cluster dev is silent; try: kcluster ls"
     text = picture(view, (80, 24))
     assert "NO ANSWER" in text.splitlines()[1]
     assert "orders-2" in text, "the last state stays visible"

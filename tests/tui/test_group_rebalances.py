@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.processes.journal import Journal
-from kcluster.tui import group_rebalances
+from kcluster.tui import group_rebalances, page_sources
 from kcluster.tui.app import Top
 from kcluster.tui.group_members import StartedMembers
 from kcluster.tui.lines import plain, width_of
@@ -23,16 +23,16 @@ from tests.tui import examples, group_examples
 def test_the_journal_is_read_again_only_for_a_new_event_of_the_group(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(group_rebalances, "READING_SHARE", 0)
+    monkeypatch.setattr(page_sources, "READING_SHARE", 0)
     group, journal = two_members(), Journal(tmp_path, 1)
-    events, reader = group.journal.events, group_rebalances.GroupJournal("g")
+    events, reader = group.journal.events, group_rebalances.group_journal("g")
     journal.append(events)
-    first, written = reader.find(tmp_path, events), len(events)
+    first, written = reader.get(tmp_path, events), len(events)
     group.play(Leave("b"))
     journal.append(events[written:])
     journal.close()
-    assert reader.find(tmp_path, events[:written]) is first
-    newest = group_rebalances.history_rows(reader.find(tmp_path, events), 100)[0]
+    assert reader.get(tmp_path, events[:written]) is first
+    newest = group_rebalances.history_rows(reader.get(tmp_path, events), 100)[0]
     assert plain(newest).endswith("rebalance, not finished")
 
 

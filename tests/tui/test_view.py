@@ -166,7 +166,7 @@ def test_a_frozen_view_does_not_change_and_catches_up_later() -> None:
 
 def test_a_problem_with_updates_is_cleared_by_the_next_update() -> None:
     view = updated()
-    view.set_problem("the supervisor does not answer")
+    view.problem = "the supervisor does not answer"
     assert view.snapshot is not None
     assert view.problem
     view.update(Update(examples.snapshot(), []))

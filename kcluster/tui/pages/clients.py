@@ -6,12 +6,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kcluster.observe.clients import connected_clients
-from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.find import connect
 from kcluster.tui.keys import FILTER
 from kcluster.tui.lines import Line, Row, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
+from kcluster.tui.page_sources import PageConnections
 from kcluster.wire.monitoring import ClientConnection
 
 CONNECTIONS, BROKERS = 5, 10
@@ -43,14 +42,12 @@ class Clients(ListPage[Client]):
         """The broker of each connection."""
         self._widths: list[int] = []
         """Those of the fields of a client; 0 for one that is left out."""
-        self._sources: tuple[ControlClient, BusClient] | None = None
+        self._connections = PageConnections(self.view)
 
     # --- data -----------------------------------------------------------------------------
 
     def fetch(self) -> dict[int, list[ClientConnection]]:
-        if self._sources is None:
-            self._sources = connect(self.view.name), BusClient()
-        return connected_clients(*self._sources)
+        return connected_clients(*self._connections.processes())
 
     def fetched(self, found: dict[int, list[ClientConnection]]) -> None:
         if self.view.is_frozen:
@@ -63,9 +60,7 @@ class Clients(ListPage[Client]):
                 self._found.setdefault(client, []).append(broker)
 
     def end_fetch(self) -> None:
-        for source in self._sources or ():
-            source.close()
-        self._sources = None
+        self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
 

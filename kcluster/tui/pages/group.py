@@ -5,20 +5,20 @@ A share group also has its records in flight, and those that have come back.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from pathlib import Path
 
 from kcluster.observe.rebalances import GroupHistory, is_about
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import group_actions, group_rows, keys
 from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_rebalances import GroupJournal, event_rows, history_rows
+from kcluster.tui.group_rebalances import event_rows, group_journal, history_rows
 from kcluster.tui.group_rows import GroupRow
 from kcluster.tui.group_watch import Found, GroupFeed, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import name
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, box, clean
-from kcluster.tui.list_page import ListPage
+from kcluster.tui.list_page import ListPage, R
 from kcluster.tui.page import Host
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.view import View
@@ -51,7 +51,7 @@ class RebalanceRows:
     def __init__(self, view: View, group: str) -> None:
         self.group = group
         self._view = view
-        self._journal = GroupJournal(group)
+        self._journal = group_journal(group)
         self._history: GroupHistory | None = None
         self._made: tuple[object, int, list[Line]] | None = None
         """The lines, with what they show and their width."""
@@ -62,7 +62,7 @@ class RebalanceRows:
         if view.snapshot is None or view.is_external or (view.is_frozen and self._history):
             return
         directory = Path(view.snapshot.directory) / "logs"
-        self._history = self._journal.find(directory, list(view.recent_events))
+        self._history = self._journal.get(directory, list(view.recent_events))
 
     def lines(self, width: int) -> list[Line]:
         history = self._history
@@ -95,23 +95,17 @@ class Rebalances(ScrollPage):
         return self._rows.lines(width - 1) or [((" no rebalances are known", "dim"),)]
 
 
-class OneGroup(ListPage[GroupRow]):
-    name = "Group"
-    keys = (*GROUP_KEYS, WHY, keys.FILTER, keys.ORDER)
-    every_s = 1.0
-    hint = "o order   / filter   enter: partition"
-    nothing = "no members, and no committed offsets"
+class GroupPage(ListPage[R]):
+    """The base class of the list of groups and of the page of one group."""
 
-    def __init__(self, host: Host, watch: GroupWatch, members: StartedMembers, group: str) -> None:
+    every_s = 1.0
+
+    def __init__(self, host: Host, watch: GroupWatch, members: StartedMembers) -> None:
         super().__init__(host)
-        self._watch = watch
-        self._members = members
-        self._name = group
+        self.watch, self.members = watch, members
         self._feed = GroupFeed(self.view)
-        self._rebalances = RebalanceRows(self.view, group)
-        self._is_by_lag = False
-        self._summary = 0
-        """The height of the summary above the list."""
+        self._described: Collection[str] = ()
+        """The names of the groups that are shown, for the thread that fetches them."""
         self._longest = 0
         """The width of the longest name in the list."""
         self._lines: list[Line] = []
@@ -119,8 +113,54 @@ class OneGroup(ListPage[GroupRow]):
 
     @property
     def group(self) -> WatchedGroup | None:
+        """The group to which the keys apply."""
+        raise NotImplementedError
+
+    def fetch(self) -> Found:
+        found = self._feed.fetch(self._described)
+        self.every_s = self._feed.every_s
+        return found
+
+    def fetched(self, found: Found) -> None:
+        if not self.view.is_frozen:
+            self.watch.take(found, self.view.snapshot)
+
+    def end_fetch(self) -> None:
+        self._feed.connections.close()
+
+    def _is_outdated(self, *more: object) -> bool:
+        """Whether `_lines` have to be drawn again, because the groups, the cursor, the filter or
+        these further values have changed since the last call."""
+        state = self.watch.looks, self.cursor, self.filter, more
+        before, self._drawn_for = self._drawn_for, state
+        return before != state
+
+    def on_add(self) -> None:
+        group_actions.add_member(self.host, self.members, self.group)
+
+    def on_delete(self) -> None:
+        if (group := self.group) is not None:
+            group_actions.delete(self.host, group)
+
+
+class OneGroup(GroupPage[GroupRow]):
+    name = "Group"
+    keys = (*GROUP_KEYS, WHY, keys.FILTER, keys.ORDER)
+    hint = "o order   / filter   enter: partition"
+    nothing = "no members, and no committed offsets"
+
+    def __init__(self, host: Host, watch: GroupWatch, members: StartedMembers, group: str) -> None:
+        super().__init__(host, watch, members)
+        self._name, self._described = group, {group}
+        self._rebalances = RebalanceRows(self.view, group)
+        self._is_by_lag = False
+        self._summary = 0
+        """The height of the summary above the list."""
+
+    @property
+    def group(self) -> WatchedGroup | None:
         """None when the group was deleted."""
-        return self._watch.groups.get(self._name)
+        return self.watch.groups.get(self._name)
 
     @property
     def _is_shared(self) -> bool:
@@ -130,16 +170,7 @@ class OneGroup(ListPage[GroupRow]):
 
     def fetch(self) -> Found:
         self._rebalances.fetch()
-        found = self._feed.fetch({self._name})
-        self.every_s = self._feed.every_s
-        return found
-
-    def fetched(self, found: Found) -> None:
-        if not self.view.is_frozen:
-            self._watch.take(found, self.view.snapshot)
-
-    def end_fetch(self) -> None:
-        self._feed.close()
+        return super().fetch()
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -172,15 +203,14 @@ class OneGroup(ListPage[GroupRow]):
     def line(self, row: GroupRow, width: int) -> Line:
         assert self.group is not None
         return group_rows.line(
-            row, self.group, self._watch, width, self._longest, self.view.symbols,
+            row, self.group, self.watch, width, self._longest, self.view.symbols,
             with_member=self._is_by_lag,
         )  # fmt: skip
 
     def draw(self, width: int, height: int) -> list[Line]:
         past = self._rebalances.lines(width - 3)
-        state = self._watch.looks, width, height, self.cursor, self.filter, self._is_by_lag, past
-        if state != self._drawn_for:
-            self._drawn_for, self._lines = state, self._draw(width, height)
+        if self._is_outdated(width, height, self._is_by_lag, past):
+            self._lines = self._draw(width, height)
         return self._lines
 
     def _draw(self, width: int, height: int) -> list[Line]:
@@ -190,7 +220,7 @@ class OneGroup(ListPage[GroupRow]):
         else:
             self._longest = group_rows.longest_name(group)
             tall = TALL if height >= TALL_FROM else 1
-            lines = group_rows.summary(group, self._watch, width - 2, self.view.symbols, tall=tall)
+            lines = group_rows.summary(group, self.watch, width - 2, self.view.symbols, tall=tall)
         self._summary = len(lines) + 2
         title = f"group {clean(self._name)}"
         top = box(title, lines, width, self._summary, self.view.symbols, hint="esc back")
@@ -213,25 +243,18 @@ class OneGroup(ListPage[GroupRow]):
 
     def partition(self) -> PartitionStatus | None:
         row = self.chosen()
-        return self._watch.partitions.get(row.tp) if row is not None and row.tp else None
+        return self.watch.partitions.get(row.tp) if row is not None and row.tp else None
 
     def on_reset(self) -> None:
         row = self.chosen()
         if self.group is not None:
             group_actions.reset(self.host, self.group, row.tp if row is not None else None)
 
-    def on_add(self) -> None:
-        group_actions.add_member(self.host, self._members, self.group)
-
     def on_end(self) -> None:
         row = self.chosen()
         if self.group is not None:
             member = row.member if row is not None else None
-            group_actions.end_member(self.host, self._members, self.group, member)
-
-    def on_delete(self) -> None:
-        if self.group is not None:
-            group_actions.delete(self.host, self.group)
+            group_actions.end_member(self.host, self.members, self.group, member)
 
     def on_why(self) -> None:
         self.host.open(Rebalances(self.host, self._rebalances, is_shared=self._is_shared))

@@ -8,12 +8,11 @@ from kcluster.command_hints import typed
 from kcluster.tui import figures, group_actions, group_rows, keys
 from kcluster.tui.group_course import CELL_MS
 from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_watch import Found, GroupFeed, GroupWatch, WatchedGroup
+from kcluster.tui.group_watch import GroupWatch, WatchedGroup
 from kcluster.tui.group_why import why
 from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
-from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
-from kcluster.tui.pages.group import GROUP_KEYS, OneGroup
+from kcluster.tui.pages.group import GROUP_KEYS, GroupPage, OneGroup
 
 STATE, MEMBERS, LAG, RATE, OUTLOOK = 11, 5, 7, 8, 14
 """The widths of the columns besides the name and the graph."""
@@ -34,41 +33,21 @@ TALL_FROM, TALL = 24, 5
 high."""
 
 
-class Groups(ListPage[WatchedGroup]):
+class Groups(GroupPage[WatchedGroup]):
     name = "Groups"
     keys = (*GROUP_KEYS, keys.FILTER)
-    every_s = 1.0
     hint = "/ filter   enter: members and partitions"
 
     def __init__(self, host: Host) -> None:
-        super().__init__(host)
-        self.watch = GroupWatch()
-        self.members = StartedMembers()
+        super().__init__(host, GroupWatch(), StartedMembers())
         host.at_end(self.members.end)
-        self._feed = GroupFeed(self.view)
-        self._on_screen: frozenset[str] = frozenset()
-        """The names of the groups on the screen, for the thread that asks for them."""
-        self._longest = 0
-        """The width of the longest name."""
-        self._lines: list[Line] = []
-        self._drawn_for: object = None
 
-    # --- data -----------------------------------------------------------------------------
-
-    def fetch(self) -> Found:
-        found = self._feed.fetch(self._on_screen)
-        self.every_s = self._feed.every_s
-        return found
-
-    def fetched(self, found: Found) -> None:
-        if not self.view.is_frozen:
-            self.watch.take(found, self.view.snapshot)
+    @property
+    def group(self) -> WatchedGroup | None:
+        return self.chosen()
 
     def watched(self) -> list[tuple[str, int]]:
         return [tp for group in self.on_screen() for tp in group.partitions]
-
-    def end_fetch(self) -> None:
-        self._feed.close()
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -85,9 +64,8 @@ class Groups(ListPage[WatchedGroup]):
         return f"{row.name} {group_rows.state(row)[0]} {' '.join(row.topics)}"
 
     def draw(self, width: int, height: int) -> list[Line]:
-        state = self.watch.looks, width, height, self.cursor, self.filter
-        if state != self._drawn_for:
-            self._drawn_for, self._lines = state, self._draw(width, height)
+        if self._is_outdated(width, height):
+            self._lines = self._draw(width, height)
         return self._lines
 
     def _draw(self, width: int, height: int) -> list[Line]:
@@ -101,7 +79,7 @@ class Groups(ListPage[WatchedGroup]):
             self.nothing = "asking the brokers"
         self._longest = max((width_of(clean(each)) for each in self.watch.groups), default=0)
         lines = super().draw(width, height)
-        self._on_screen = frozenset(each.name for each in self.on_screen())
+        self._described = frozenset(each.name for each in self.on_screen())
         return lines
 
     def _widths(self, width: int) -> tuple[int, int, int]:
@@ -172,13 +150,6 @@ class Groups(ListPage[WatchedGroup]):
         if (group := self.chosen()) is not None:
             group_actions.reset(self.host, group)
 
-    def on_add(self) -> None:
-        group_actions.add_member(self.host, self.members, self.chosen())
-
     def on_end(self) -> None:
         if (group := self.chosen()) is not None:
             group_actions.end_member(self.host, self.members, group, None)
-
-    def on_delete(self) -> None:
-        if (group := self.chosen()) is not None:
-            group_actions.delete(self.host, group)

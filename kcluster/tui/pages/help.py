@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.tui import keys
-from kcluster.tui.lines import Line
+from kcluster.tui.lines import Line, labelled
 from kcluster.tui.page import Host, Page
 from kcluster.tui.panels import unknown_texts
 from kcluster.tui.partition_why import wrapped
@@ -66,7 +66,4 @@ class Help(ScrollPage):
 
 def _entry(name: str, style: str, text: str, width: int) -> list[Line]:
     """A key or a term, with its text in as many lines as it needs."""
-    return [
-        ((("" if place else f"  {name}").ljust(NAME), style), (part, ""))
-        for place, part in enumerate(wrapped(text, width - NAME))
-    ]
+    return labelled((f"  {name}".ljust(NAME), style), wrapped(text, width - NAME))

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from rich.cells import chop_cells
 
 from kcluster.processes.workdir import locate, process_name
 from kcluster.tui import figures
-from kcluster.tui.lines import Line, clean
+from kcluster.tui.lines import Line, clean, labelled
 from kcluster.tui.page import Host
 from kcluster.tui.scroll_page import ScrollPage
 
@@ -51,13 +49,11 @@ class Log(ScrollPage):
         return self._rows
 
 
-def _rows(text: str, width: int) -> Iterator[Line]:
+def _rows(text: str, width: int) -> list[Line]:
     """One line of a log file, in as many rows as it needs. The wall clock time in ms at its
     beginning is shown as a time of day."""
     at_ms, blank, rest = text.partition(" ")
     if not blank or len(at_ms) != 13 or not at_ms.isdecimal():
         at_ms, rest = "", text
     clock = f" {figures.clock(int(at_ms))} " if at_ms else " "
-    for part in chop_cells(rest, max(width - len(clock), 20)) or [""]:
-        yield ((clock, "dim"), (part, ""))
-        clock = " " * len(clock)
+    return labelled((clock, "dim"), chop_cells(rest, max(width - len(clock), 20)) or [""])

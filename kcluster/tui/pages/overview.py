@@ -17,7 +17,7 @@ from kcluster.tui.page import Host, Page
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.faults import OutageEvents, outage_line
 from kcluster.tui.partition_rows import PartitionRows
-from kcluster.tui.view import View
+from kcluster.tui.view import View, next_of
 
 EVENTS_MORE = 6
 
@@ -96,14 +96,8 @@ class Overview(Page):
     keys = (
         keys.FILTER._replace(brief=""),
         Key("o", "order", "o", "", "order partitions by lag, name or size"),
-        Key(
-            "tab,shift+tab",
-            "panel",
-            "tab",
-            "",
-            "switch between partitions, the newest outage, and events",
-            only="local",
-        ),
+        Key("tab,shift+tab", "panel", "tab", "",
+            "switch between partitions, the newest outage, and events", only="local"),
         Key("tab,shift+tab", "panel", "tab", "", "switch between partitions and events",
             only="external"),
     )  # fmt: skip
@@ -146,10 +140,8 @@ class Overview(Page):
             load = [panels.load(view, view.shown_load, width - 2)]
             lines += box(_load_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:
-            load_row = (
-                Row().add(" load ", "label").extend(panels.load(view, view.shown_load, width - 6))
-            )
-            lines.append(load_row.line(width))
+            figures = panels.load(view, view.shown_load, width - 6)
+            lines.append(((" load ", "label"), *figures))
         return lines + panels.unknown(view, width, room.unknown)
 
     def watched(self) -> list[tuple[str, int]]:
@@ -197,8 +189,7 @@ class Overview(Page):
         self.partitions.reorder()
 
     def on_panel(self) -> None:
-        panels = ["partitions", *["outage"] * self._room.outage, "events"]
-        self.panel = panels[(panels.index(self.panel) + 1) % len(panels)]
+        self.panel = next_of(["partitions", *["outage"] * self._room.outage, "events"], self.panel)
 
     def click(self, x: int, y: int) -> None:
         """Select a broker or a partition. A click on the chosen partition goes into it."""

@@ -16,7 +16,7 @@ from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tui import figures
 from kcluster.tui.event_panel import STYLES
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import EMPTY, Line, clean
+from kcluster.tui.lines import EMPTY, Line, clean, labelled
 from kcluster.tui.page import Host, Page
 from kcluster.tui.partition_files import Found, PartitionFiles
 from kcluster.tui.partition_picture import ROLES, partition_picture, unequal_records
@@ -123,9 +123,8 @@ class Partition(ScrollPage):
         for event in reversed(self.view.recent_events):
             if event.topic == self._tp.topic and event.partition in (-1, self._tp.partition):
                 at = f" {figures.clock(event.at_ms, with_ms=False)}  "
-                for text in wrapped(clean(event.text), width - len(at)):
-                    rows.append(((at, "dim"), (text, STYLES.get(event.type, ""))))
-                    at = " " * len(at)
+                texts = wrapped(clean(event.text), width - len(at))
+                rows += labelled((at, "dim"), texts, STYLES.get(event.type, ""))
         return rows or [((" none since this screen was opened", "dim"),)]
 
     def _picture(self, partition: PartitionStatus, width: int) -> list[Line]:

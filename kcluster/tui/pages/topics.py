@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from kcluster.client.admin import Admin
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
 from kcluster.tui import figures, keys, topic_actions
@@ -14,8 +13,10 @@ from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
+from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.pages.schemas import Schemas, subjects_of
 from kcluster.tui.topic_figures import RETENTION, TopicFigures, leader_of, topic_figures
+from kcluster.tui.view import next_of
 
 DEFAULTS_MS = 5_000
 """Timeout of the request for the settings that topics take from the brokers."""
@@ -47,7 +48,12 @@ SETTINGS_MIN = 20
 COLUMNS_MAX = 4
 """The number of columns for partitions in the details."""
 
-ORDERS = ("name", "records/s", "size")
+ORDERS: dict[str, Callable[[TopicFigures], Any]] = {
+    "name": lambda topic: topic.name,
+    "records/s": lambda topic: -(topic.records_per_s or 0),
+    "size": lambda topic: -(topic.size or 0),
+}
+"""The sort key of each order of the rows."""
 
 
 class Topics(ListPage[TopicFigures]):
@@ -84,7 +90,7 @@ class Topics(ListPage[TopicFigures]):
         if self.view.is_external:
             self._defaults, self.every_s = {}, EXTERNAL_DEFAULTS_S
             self.nothing = "no topics that this user may see"
-        self._admin: Admin | None = None
+        self._connections = PageConnections(self.view, DEFAULTS_MS)
         self._subjects: frozenset[str] = frozenset()
         self._is_fetching_subjects = False
 
@@ -113,14 +119,7 @@ class Topics(ListPage[TopicFigures]):
         return [(p.topic, p.partition) for topic in self.on_screen() for p in topic.partitions]
 
     def _sort(self) -> None:
-        found = self._found
-        if self.order == "records/s":
-            found.sort(key=lambda topic: -(topic.records_per_s or 0))
-        elif self.order == "size":
-            found.sort(key=lambda topic: -(topic.size or 0))
-        else:
-            found.sort(key=lambda topic: topic.name)
-        found.sort(key=lambda topic: topic.is_internal)
+        self._found.sort(key=lambda topic: (topic.is_internal, ORDERS[self.order](topic)))
 
     def _fetch_subjects(self) -> None:
         """Fetch the subjects. This has a thread of its own, because a registry may be slow."""
@@ -143,11 +142,7 @@ class Topics(ListPage[TopicFigures]):
             next((p.topic for p in snapshot.partitions if name not in own.get(p.topic, ())), "")
             for name in RETENTION
         } - {""}
-        if not topics:
-            return {}
-        if self._admin is None:
-            self._admin = self.view.admin(DEFAULTS_MS)
-        found = [each for topic in topics for each in self._admin.configs(topic)]
+        found = [each for topic in topics for each in self._connections.admin().configs(topic)]
         return {each.name: each.value for each in found if each.value and each.source != "topic"}
 
     @property
@@ -163,9 +158,7 @@ class Topics(ListPage[TopicFigures]):
         """The settings stay as they were; the rest of the page does not depend on them."""
 
     def end_fetch(self) -> None:
-        if self._admin is not None:
-            self._admin.close()
-            self._admin = None
+        self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -285,7 +278,7 @@ class Topics(ListPage[TopicFigures]):
             topic_actions.clean_up_now(self.host, topic)
 
     def on_order(self) -> None:
-        self.order = ORDERS[(ORDERS.index(self.order) + 1) % len(ORDERS)]
+        self.order = next_of(list(ORDERS), self.order)
         self.view.show_note(f"order: {self.order}")
         self._sort()
 

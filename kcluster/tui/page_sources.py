@@ -1,0 +1,73 @@
+"""The sources from which pages fetch data in their threads: connections, and the journal."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
+
+from kcluster.processes.journal import read_events
+from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.find import connect
+from kcluster.tui.view import View
+from kcluster.wire.events import ClusterEvent
+
+if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
+
+READING_SHARE: Final = 20
+"""The journal is read for at most one part in this many of the time."""
+
+T = TypeVar("T")
+
+
+class PageConnections:
+    """The connections of a page. Each is opened at its first use, also after `close`."""
+
+    def __init__(self, view: View, timeout_ms: int | None = None) -> None:
+        """`timeout_ms` is that of `admin`."""
+        self._view, self._timeout_ms = view, timeout_ms
+        self._admin: Admin | None = None
+        self._processes: tuple[ControlClient, BusClient] | None = None
+
+    def admin(self) -> Admin:
+        self._admin = self._admin or self._view.admin(self._timeout_ms)
+        return self._admin
+
+    def processes(self) -> tuple[ControlClient, BusClient]:
+        """Return the connections to the supervisor and the servers of a local cluster."""
+        self._processes = self._processes or (connect(self._view.name), BusClient())
+        return self._processes
+
+    def close(self) -> None:
+        for connection in filter(None, (self._admin, *(self._processes or ()))):
+            connection.close()
+        self._admin = self._processes = None
+
+
+class JournalSummary(Generic[T]):
+    """A value that is computed from all stored events, and again after a relevant new event."""
+
+    def __init__(
+        self,
+        compute: Callable[[list[ClusterEvent]], T],
+        is_relevant: Callable[[ClusterEvent], bool],
+    ) -> None:
+        self._compute, self._is_relevant = compute, is_relevant
+        self._value: T | None = None
+        self._read_to = 0
+        """The sequence number of the last event that was read."""
+        self._read_again_s = 0.0
+
+    def get(self, directory: Path, recent: Iterable[ClusterEvent]) -> T:
+        """Return the value. `directory` has the journal, and `recent` the events of the view."""
+        began_s = time.monotonic()
+        new = (event for event in recent if event.seq > self._read_to and self._is_relevant(event))
+        if self._value is None or (began_s >= self._read_again_s and next(new, None) is not None):
+            events = list(read_events(directory))
+            self._read_to = events[-1].seq if events else 0
+            self._value = self._compute(events)
+            ended_s = time.monotonic()
+            self._read_again_s = ended_s + READING_SHARE * (ended_s - began_s)
+        return self._value
