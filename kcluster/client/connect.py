@@ -1,9 +1,7 @@
 """Opens the transport to a cluster: TCP for addresses, ZeroMQ for the name of a local cluster.
 
-reach("localhost:19092")      any cluster that speaks Kafka's protocol
-reach(cluster="dev")          a kcluster cluster that this user started
-
-`Target` is what a client remembers of this, together with its user.
+Target("localhost:19092").reach()      any cluster that speaks Kafka's protocol
+Target(cluster="dev").reach()          a kcluster cluster that this user started
 """
 
 from __future__ import annotations
@@ -20,7 +18,6 @@ from kcluster.client.over_tcp import TcpTransport
 from kcluster.errors import ArgumentError, InvalidInput, NotRunning, UsageError
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect, running_cluster
-from kcluster.wire import bus
 
 if TYPE_CHECKING:
     from kcluster.client.security import ClientSecurity
@@ -43,22 +40,23 @@ class Target:
     """Whether its clients raise UsageError instead of sending a request that changes something."""
 
     def reach(self) -> Transport:
-        """Connect, as the function `reach` does."""
-        where, security = self._addresses()
-        if security is None or where is None or isinstance(where, Transport):
-            return self._restricted(reach(where, self.cluster))
-        return self._restricted(over_tcp(_joined(where), security))
+        """Connect. Raises UsageError when no broker accepts a connection, or unless there are
+        either addresses or a name."""
+        return self._open(over_tcp)
 
     def begin(self) -> Transport:
         """Do the same for an event loop: return before a TCP connection is open."""
-        where, security = self._addresses()
-        if where is None or isinstance(where, Transport):
-            return self._restricted(reach(where, self.cluster))
-        transport = tcp_transport(_joined(where), security)
-        transport.connect()
-        return self._restricted(transport)
+        return self._open(_begin_tcp)
 
-    def _restricted(self, transport: Transport) -> Transport:
+    def _open(self, open_tcp: Callable[[str, ClientSecurity | None], TcpTransport]) -> Transport:
+        where, security = self._addresses()
+        if where is None:
+            assert self.cluster is not None
+            transport = by_name(self.cluster)
+        elif isinstance(where, Transport):
+            transport = where
+        else:
+            transport = open_tcp(where if isinstance(where, str) else ",".join(where), security)
         if self.is_read_only:
             assert isinstance(transport, TcpTransport), "a read-only target has addresses"
             transport.is_read_only = True
@@ -92,19 +90,6 @@ class Target:
         return local_login(self.cluster, self.user)
 
 
-def reach(where: Where | None = None, cluster: str | None = None) -> Transport:
-    """Connect to a cluster by address or by name.
-
-    Raises UsageError when no broker answers, or unless exactly one argument is given."""
-    _ensure_one(where, cluster)
-    if cluster is not None:
-        return by_name(cluster)
-    if isinstance(where, Transport):
-        return where
-    assert where is not None
-    return over_tcp(_joined(where))
-
-
 def _ensure_one(where: Where | None, cluster: str | None) -> None:
     if (where is None) == (cluster is None):
         raise InvalidInput(
@@ -112,10 +97,6 @@ def _ensure_one(where: Where | None, cluster: str | None) -> None:
             "both were given" if where is not None else "neither was given",
             'Producer("localhost:19092") or Producer(cluster="dev")',
         )
-
-
-def _joined(addresses: str | Sequence[str]) -> str:
-    return addresses if isinstance(addresses, str) else ",".join(addresses)
 
 
 def by_name(cluster: str) -> Transport:
@@ -130,11 +111,7 @@ def by_name(cluster: str) -> Transport:
 
 def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None) -> Transport:
     """A transport to the brokers of this supervisor. Raises UsageError when none is running."""
-
-    def processes() -> Sequence[bus.ProcessState]:
-        return control.states()
-
-    transport = BusTransport(processes, on_close)
+    transport = BusTransport(control.states, on_close)
     if not transport.brokers():
         transport.close()
         raise NotRunning(
@@ -145,7 +122,7 @@ def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None
     return transport
 
 
-def over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> Transport:
+def over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> TcpTransport:
     """A transport to any Kafka cluster. `bootstrap` is `host:port,host:port`.
 
     Raises UsageError when none of the addresses accepts a connection."""
@@ -156,8 +133,14 @@ def over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> Transpor
     return transport
 
 
+def _begin_tcp(bootstrap: str, security: ClientSecurity | None) -> TcpTransport:
+    transport = tcp_transport(bootstrap, security)
+    transport.connect()
+    return transport
+
+
 def tcp_transport(bootstrap: str, security: ClientSecurity | None) -> TcpTransport:
-    """The same, before it connects."""
+    """Return a transport to any Kafka cluster, which has not connected yet."""
     addresses = parse_bootstrap(bootstrap)
     if security is None or not (security.is_encrypted or security.signs_in):
         return TcpTransport(addresses)

@@ -394,13 +394,8 @@ class ConsumerCalls(Runner):
         self._give_back_rest()
         if group is None:
             wanted = dict(self.positions() if offsets is None else offsets)
-            yield from self._ask(
-                group_operations.commit(
-                    group_id,
-                    {tp: offset for tp, offset in wanted.items() if offset >= 0},
-                    share=False,
-                )
-            )
+            known = {tp: offset for tp, offset in wanted.items() if offset >= 0}
+            yield from self._ask(group_operations.commit(group_id, known, share=False))
             return
         deadline = Timeout(timeout_s * 1000)
         if offsets is None:
@@ -471,11 +466,8 @@ class ConsumerCalls(Runner):
         """The offsets that the group has committed, for these partitions or for all.
 
         Each is the next offset to read. Partitions without a committed offset are left out."""
-        return (
-            yield from self._ask(
-                group_operations.committed(self._group_id(), partitions, require_stable=True)
-            )
-        )
+        operation = group_operations.committed(self._group_id(), partitions, require_stable=True)
+        return (yield from self._ask(operation))
 
     def _group_id(self) -> str:
         if self._core.group_id is None:

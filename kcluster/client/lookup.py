@@ -57,10 +57,7 @@ class Lookups:
 
     def take(self) -> list[tuple[int, list[SocketAddress]]]:
         """(key, addresses) of each lookup that has ended; no addresses when it failed."""
-        found = []
-        while self._found:
-            found.append(self._found.popleft())
-        return found
+        return [self._found.popleft() for _ in range(len(self._found))]
 
 
 def _addresses(host: str, port: int, flags: int = 0) -> list[SocketAddress]:

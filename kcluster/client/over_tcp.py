@@ -111,8 +111,7 @@ class TcpTransport:
         return sorted(self._addresses, reverse=True)
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
-        if self._addresses.get(broker_id) != (host, port):
-            self._addresses[broker_id] = (host, port)
+        self._addresses[broker_id] = (host, port)
 
     def fileno(self) -> int:
         """A descriptor that is readable when `wait(0)` has something to do.
@@ -125,11 +124,7 @@ class TcpTransport:
         """The monotonic time at which `wait` has to be called even if nothing arrives."""
         if not self._connecting:
             return None
-        return min(
-            each.connecting_until
-            for each in self._open.values()
-            if each.connecting_until is not None
-        )
+        return min(filter(None, (each.connecting_until for each in self._open.values())))
 
     def connect(self) -> None:
         """Begin to connect to all bootstrap addresses."""
@@ -273,8 +268,7 @@ class TcpTransport:
         for broker_id, found in self._lookups.take():
             unsent = self._looking.pop(broker_id, None)
             if unsent is not None and not self._try(broker_id, found, unsent):
-                self._untried.discard(broker_id)
-                self._lost.append(Lost(broker_id))
+                self._report_failed(broker_id)
 
     def _note(self, broker_id: int, number: int) -> None:
         """Remember why a broker was lost. `number` is an errno, or 0 when it closed the
@@ -293,10 +287,7 @@ class TcpTransport:
         self._why[broker_of_connection(broker_id)] = why
 
     def _try(
-        self,
-        broker_id: int,
-        addresses: list[SocketAddress],
-        unsent: deque[memoryview],
+        self, broker_id: int, addresses: list[SocketAddress], unsent: deque[memoryview]
     ) -> bool:
         """Begin to connect to the first of these addresses that does not refuse at once. `unsent`
         are the requests to send then. Returns False when there is no such address."""
@@ -327,8 +318,12 @@ class TcpTransport:
         self._hang_up(connection)
         self._note(connection.broker_id, number)
         if not connection.others or not self._try(connection.broker_id, connection.others, unsent):
-            self._untried.discard(connection.broker_id)
-            self._lost.append(Lost(connection.broker_id))
+            self._report_failed(connection.broker_id)
+
+    def _report_failed(self, broker_id: int) -> None:
+        """Report that no connection to this broker could be opened."""
+        self._untried.discard(broker_id)
+        self._lost.append(Lost(broker_id))
 
     def _hang_up(self, connection: Connection) -> None:
         if self._open.get(connection.broker_id) is not connection:

@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Final, Unpack
 
-from kcluster import clock
 from kcluster.client.arguments import Arguments, checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Transport
@@ -206,7 +205,7 @@ class ProducerCalls(Runner):
         Returns False when `timeout_s` was over first."""
         deadline = Timeout(timeout_s * 1000)
         core = self._core
-        core.flush(clock.monotonic_ns() // 1_000_000)
+        core.flush(self._now_ms())
         unfinished = core.unfinished()
         while True:
             # Other threads may go on to send, so this does not wait until the buffer is empty.
@@ -226,7 +225,7 @@ class ProducerCalls(Runner):
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
         have been written or not."""
         deadline = Timeout(timeout_s * 1000)
-        self._core.flush(clock.monotonic_ns() // 1_000_000)
+        self._core.flush(self._now_ms())
         while not delivery.is_done:
             if deadline.is_over:
                 raise ApiError(

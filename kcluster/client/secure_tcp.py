@@ -165,8 +165,7 @@ class SecureTcpTransport(TcpTransport):
         self._hang_up(connection)
         is_begun = self._connect(broker_id)
         if not is_begun or not all(self.send(broker_id, each) for each in requests):
-            self._untried.discard(broker_id)
-            self._lost.append(Lost(broker_id))
+            self._report_failed(broker_id)
 
     def _refused(self, connection: Connection, number: int) -> None:
         assert isinstance(connection, _SecureConnection)
@@ -179,9 +178,8 @@ class SecureTcpTransport(TcpTransport):
         broker_id = broker_of_connection(connection.broker_id)
         self.failure = not_accepted(self._addresses[broker_id], error, self._access.user)
         self._why[broker_id] = f"{self.failure.what}: {self.failure.why}"
-        self._untried.discard(connection.broker_id)
         self._hang_up(connection)
-        self._lost.append(Lost(connection.broker_id))
+        self._report_failed(connection.broker_id)
 
     def _break(self, connection: Connection) -> None:
         problem = getattr(connection.socket, "problem", None)

@@ -43,7 +43,7 @@ def begin(producer: ProducerCalls) -> Waiting[None]:
         producer._aborted_s = clock.monotonic()
         raise
     producer._sent_offsets.clear()
-    transactions.begin(_now_ms())
+    transactions.begin(producer._now_ms())
 
 
 def initialize(producer: ProducerCalls) -> Waiting[None]:
@@ -55,7 +55,7 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
     if transactions is None:
         return
     deadline = Timeout(core.settings.delivery_timeout_ms)
-    core.tick(_now_ms())
+    core.tick(producer._now_ms())
     while not transactions.is_ready:
         if transactions.problem is not None:
             raise transactions.problem
@@ -82,7 +82,7 @@ def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[No
         return
     transactions.send_offsets(session.member, offsets)
     producer._sent_offsets.append((consumer, offsets))
-    core.flush(_now_ms())
+    core.flush(producer._now_ms())
     deadline = Timeout(core.settings.delivery_timeout_ms)
     while not transactions.has_sent_offsets:
         if deadline.is_over:
@@ -102,10 +102,10 @@ def end(producer: ProducerCalls, *, commits: bool) -> Waiting[None]:
     if transactions is None or transactions.state is not State.OPEN:
         return
     if commits:
-        transactions.commit(_now_ms())
+        transactions.commit(producer._now_ms())
     else:
         transactions.abort()
-    core.flush(_now_ms())
+    core.flush(producer._now_ms())
     deadline = Timeout(None if commits else ABORT_MS)
     while not transactions.has_ended:
         if deadline.is_over:
@@ -127,10 +127,6 @@ def _no_transactions() -> UsageError:
         "this producer has no transactions", "it was created without a transactional id",
         'Producer(..., transactional_id="...")',
     )  # fmt: skip
-
-
-def _now_ms() -> int:
-    return clock.monotonic_ns() // 1_000_000
 
 
 class Transaction:

@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 
 from kcluster.client_core.credentials import PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused, Tokens, tokens
-from kcluster.errors import ErrorCode, RemoteProtocolError
+from kcluster.errors import ErrorCode, RemoteProtocolError, error_name
 from kcluster.wire.frame import SIZE
 from kcluster.wire.message import Message, decode, encode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -93,11 +93,11 @@ class SignIn:
             if chosen.error_code:
                 # A listener without SASL answers ILLEGAL_SASL_STATE.
                 is_without = chosen.error_code == ErrorCode.ILLEGAL_SASL_STATE
-                raise Refused(NO_SIGN_IN if is_without else _name(chosen.error_code))
+                raise Refused(NO_SIGN_IN if is_without else error_name(chosen.error_code))
             return self._authenticate(next(self._tokens))
         reply = _read(SaslAuthenticateResponse, frame, self._version)
         if reply.error_code:
-            raise Refused(reply.error_message or _name(reply.error_code))
+            raise Refused(reply.error_message or error_name(reply.error_code))
         try:
             return self._authenticate(self._tokens.send(reply.auth_bytes))
         except StopIteration:
@@ -126,7 +126,3 @@ def _read(response: type[M], frame: bytes | memoryview, version: int) -> M:
     if frame[:4] != CORRELATION_BYTES:
         raise RemoteProtocolError("the answer belongs to another request")
     return decode(response, frame, version, len(CORRELATION_BYTES))
-
-
-def _name(code: int) -> str:
-    return ErrorCode(code).name if code in set(ErrorCode) else f"error {code}"
