@@ -17,6 +17,7 @@ replaces `time_ns` here, too, because it changes the code behind it, but no mono
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from importlib.machinery import BuiltinImporter
 from typing import Any, Final
@@ -37,3 +38,9 @@ monotonic: Final[Callable[[], float]] = _time.monotonic
 monotonic_ns: Final[Callable[[], int]] = _time.monotonic_ns
 time_ns: Final[Callable[[], int]] = _time.time_ns
 sleep: Final[Callable[[float], None]] = _time.sleep
+
+
+def time_of_day(wall_ms: int, *, with_ms: bool = True) -> str:
+    """Return a wall time as text in the local time zone: 12:00:00.123."""
+    text = time.strftime("%H:%M:%S", time.localtime(wall_ms / 1000))
+    return f"{text}.{wall_ms % 1000:03d}" if with_ms else text

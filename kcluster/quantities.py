@@ -98,3 +98,14 @@ def milliseconds(text: str) -> int:
     if found >= 1e15:
         raise InvalidInput(f"{text!r} is too long", "that is more than 30,000 years", "5s")
     return int(found)
+
+
+def size_text(count: float | None) -> str:
+    """Return a number of bytes as text, in powers of 1024: 12B, 3.4K, 56M; "-" for None."""
+    if count is None:
+        return "-"
+    for unit in ("B", "K", "M", "G"):
+        if count < 1023.5:
+            return f"{count:.0f}{unit}" if unit == "B" or count >= 9.95 else f"{count:.1f}{unit}"
+        count /= 1024
+    return f"{count:.1f}T"

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import enum
 import sys
-import time
 from collections import deque
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
 import typer
 
 from kcluster.cli import output
-from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, process_ids
+from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, process_ids, wall_time_ago
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
+from kcluster.clock import time_of_day
 from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
@@ -112,16 +113,8 @@ def _filter(what: str | None, types: str | None, brokers: list[int], since: str 
         )
     topic, dash, number = (what or "").rpartition("-")
     is_partition = bool(dash and topic) and number.isdigit()
-    since_ms = 0
-    if since is not None:
-        since_ms = time.time_ns() // 1_000_000 - milliseconds(since)
-    return Filter(
-        chosen,
-        topic if is_partition else what or "",
-        int(number) if is_partition else -1,
-        frozenset(brokers),
-        since_ms,
-    )
+    topic, partition = (topic, int(number)) if is_partition else (what or "", -1)
+    return Filter(chosen, topic, partition, frozenset(brokers), wall_time_ago(since))
 
 
 def _journal(directory: Path) -> Iterator[ClusterEvent]:
@@ -152,8 +145,7 @@ def _new_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control:
-        for found in control.follow(last, POLL_MS):
-            yield from found
+        yield from chain.from_iterable(control.follow(last, POLL_MS))
 
 
 def _print(events: Iterable[ClusterEvent], output_format: EventFormat, first_id: int) -> None:
@@ -161,13 +153,10 @@ def _print(events: Iterable[ClusterEvent], output_format: EventFormat, first_id:
         if output_format is EventFormat.JSONL:
             output.document(to_line(event, first_id).decode().rstrip())
         else:
-            output.data(line_of(event))
+            output.data(_line_of(event))
 
 
-def line_of(event: ClusterEvent) -> str:
-    at = time.strftime("%H:%M:%S", time.localtime(event.at_ms / 1000))
+def _line_of(event: ClusterEvent) -> str:
     by = f"   [broker {event.process}]" if event.process >= 0 and event.topic else ""
-    return (
-        f"{at}.{event.at_ms % 1000:03d}  {event.type.upper():<10} {event.subject:<16} "
-        f"{event.text}{by}"
-    )
+    at = time_of_day(event.at_ms)
+    return f"{at}  {event.type.upper():<10} {event.subject:<16} {event.text}{by}"

@@ -11,6 +11,7 @@ from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
+from kcluster.clock import time_of_day
 from kcluster.errors import NotFound
 from kcluster.model import CONTROLLER_NAMES
 from kcluster.processes.workdir import process_name
@@ -96,5 +97,4 @@ class _Tail:
             self._last_ms = int(stamp)
         else:
             text = line
-        clock = time.strftime("%H:%M:%S", time.localtime(self._last_ms / 1000))
-        return self._last_ms, f"{clock}.{self._last_ms % 1000:03d} {self._name:<12} {text}"
+        return self._last_ms, f"{time_of_day(self._last_ms)} {self._name:<12} {text}"

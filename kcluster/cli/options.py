@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import time
 from collections.abc import Container
 from typing import Annotated
 
@@ -94,6 +95,11 @@ OutputFormat = Annotated[Format, shared("-o, --output", "Output format.")]
 DEFAULT_CLUSTER = "dev"
 
 
+def cluster_option(cluster: str) -> str:
+    """Return " -c NAME" for the command in a hint, or "" for the default cluster."""
+    return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
+
+
 def broker_ids(texts: list[str] | None) -> list[int]:
     """Broker ids from arguments such as "1", "broker-2" or "1,3", without duplicates.
 
@@ -124,6 +130,11 @@ def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
         else:
             chosen += [process_meant(id, brokers) for id in broker_ids([text])]
     return list(dict.fromkeys(chosen))
+
+
+def wall_time_ago(text: str | None) -> int:
+    """Parse `--since 10m` into a wall time in ms; 0 without the option."""
+    return 0 if text is None else time.time_ns() // 1_000_000 - milliseconds(text)
 
 
 def parse_partition(text: str, example: str) -> TopicPartition:

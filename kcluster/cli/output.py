@@ -18,12 +18,15 @@ from typing import TYPE_CHECKING, Any
 from kcluster.command_hints import typed, without_password
 from kcluster.errors import ApiError, KclusterError, UsageError
 from kcluster.model import printable
+from kcluster.quantities import size_text
 
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.text import Text
 
     from kcluster.cli.table import Table
+
+size = size_text
 
 WIDE = 10_000
 """Columns for output that is not a terminal, so that no line is cut off."""
@@ -105,7 +108,7 @@ def live(text: str) -> None:
 
 def tick(text: str) -> None:
     """Print that a step is complete."""
-    _note(f"{_green('✓') if _has_colour(sys.stderr) else '✓'} {printable(typed(text))}")
+    _note(f"{_mark('ok', sys.stderr)} {printable(typed(text))}")
 
 
 def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
@@ -113,10 +116,7 @@ def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
 
     `verdict` is ok, warning or wrong. `hint` says what to do about it, in a second line.
     """
-    mark, colour = _MARKS[verdict]
-    if _has_colour(sys.stdout):
-        mark = f"\x1b[{colour}m{mark}\x1b[0m"
-    sys.stdout.write(f"{mark} ")
+    sys.stdout.write(f"{_mark(verdict, sys.stdout)} ")
     data(f"{printable(subject):<13} {text}")
     if hint:
         data(f"  {'':<13} try: {typed(hint)}")
@@ -125,15 +125,18 @@ def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
 _MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}
 
 
+def _mark(verdict: str, stream: Any) -> str:
+    mark, colour = _MARKS[verdict]
+    return f"\x1b[{colour}m{mark}\x1b[0m" if _has_colour(stream) else mark
+
+
 def error(problem: KclusterError) -> None:
     """Print an error in up to three lines: what happened, why, and what to try. A reason that has
     several lines is indented, so that none of them can pass for the hint."""
     if isinstance(problem, UsageError):
         why = problem.why.split("\n")
         why = [f"  {each}" for each in why] if why[1:] else why
-        lines = [f"error: {problem.what}", *why, f"try: {problem.hint}"]
-        if not problem.hint:
-            lines.pop()
+        lines = [f"error: {problem.what}", *why, problem.hint and f"try: {problem.hint}"]
     elif isinstance(problem, ApiError):
         lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
     else:
@@ -203,18 +206,6 @@ def console(*, is_error: bool = False) -> Console:
     )
 
 
-def size(count: int | None) -> str:
-    """A number of bytes as text, in powers of 1024: 12B, 3.4K, 56M."""
-    if count is None:
-        return "-"
-    number = float(count)
-    for unit in ("B", "K", "M", "G"):
-        if number < 1024:
-            return f"{number:.0f}{unit}" if unit == "B" or number >= 10 else f"{number:.1f}{unit}"
-        number /= 1024
-    return f"{number:.1f}T"
-
-
 def duration(ms: float) -> str:
     """A duration as text: 12 ms, 3.4 s, 5 min, 2.0 h."""
     if ms < 1000:
@@ -267,7 +258,3 @@ def _cell(value: Any) -> str:
 def _has_colour(stream: Any) -> bool:
     is_plain = os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb"
     return stream.isatty() and not is_plain
-
-
-def _green(text: str) -> str:
-    return f"\x1b[32m{text}\x1b[0m"

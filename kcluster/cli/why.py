@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import enum
-import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import typer
+from msgspec.structs import asdict
 
 from kcluster.cli import output
-from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, milliseconds, parse_partition
+from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, parse_partition, wall_time_ago
 from kcluster.cli.parameters import argument, option
 from kcluster.command_hints import naming
 from kcluster.errors import (
@@ -73,9 +73,7 @@ def why(
     from kcluster.processes.journal import read_events
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
-    since_ms = 0
-    if since is not None:
-        since_ms = time.time_ns() // 1_000_000 - milliseconds(since)
+    since_ms = wall_time_ago(since)
     if partition.startswith(GROUP_PREFIX):
         _why_group(partition.removeprefix(GROUP_PREFIX), cluster, since_ms, output_format)
         return
@@ -166,8 +164,7 @@ def _print(
 ) -> None:
     changes = [change for change in history.changes if change.at_ms >= since_ms]
     if output_format is WhyFormat.JSON:
-        fields = {name: getattr(history, name) for name in history.__struct_fields__}
-        output.json({"schema": 1, **fields, "changes": changes, "returned": returned})
+        output.json({"schema": 1, **asdict(history), "changes": changes, "returned": returned})
         return
     tp = TopicPartition(history.topic, history.partition)
     if history.changes:
@@ -268,8 +265,7 @@ def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat)
     ]
     returned = _since(history.returned, since_ms)
     if output_format is WhyFormat.JSON:
-        fields = {name: getattr(history, name) for name in history.__struct_fields__}
-        output.json({"schema": 1, **fields, "entries": entries, "returned": returned})
+        output.json({"schema": 1, **asdict(history), "entries": entries, "returned": returned})
         return
     if not history.is_whole:
         begins = clock(history.journal_begins_ms)

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import time
 
+from kcluster.clock import time_of_day
+from kcluster.quantities import size_text
+
 NONE = "-"
+
+size = size_text
+clock = time_of_day
 
 
 def count(number: int | None) -> str:
@@ -26,17 +32,6 @@ def records_rate(per_s: float | None) -> str:
     if per_s is None:
         return NONE
     return count(int(per_s + 0.5)) if per_s >= 1 or not per_s else "<1"
-
-
-def size(number: float | None) -> str:
-    """Bytes in units of 1024: 51K, 6.1M, 82M."""
-    if number is None:
-        return NONE
-    for unit in ("B", "K", "M", "G"):
-        if number < 1023.5:
-            return f"{number:.0f}{unit}" if unit == "B" or number >= 9.95 else f"{number:.1f}{unit}"
-        number /= 1024
-    return f"{number:.1f}T"
 
 
 def rate(bytes_per_s: float | None) -> str:
@@ -72,11 +67,6 @@ def uptime(ms: int) -> str:
     days, seconds = divmod(seconds, 86_400)
     clock = f"{seconds // 3600:02d}:{seconds // 60 % 60:02d}:{seconds % 60:02d}"
     return f"{days}d {clock}" if days else clock
-
-
-def clock(at_ms: int, *, with_ms: bool = True) -> str:
-    text = time.strftime("%H:%M:%S", time.localtime(at_ms / 1000))
-    return f"{text}.{at_ms % 1000:03d}" if with_ms else text
 
 
 def day(at_ms: int) -> str:
