@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from kcluster import command_hints
 from kcluster.cli import output
-from kcluster.cli.parameters import flag
+from kcluster.cli.parameters import TYPED, flag, source_of
 from kcluster.errors import UsageError
 
 READS: Final = frozenset({
@@ -56,6 +56,8 @@ QUESTIONS: Final[dict[str, Callable[..., str]]] = {
 """The commands that delete something in any Kafka cluster, each with a function that makes its
 question from its parameters. `transaction abort` asks for every cluster."""
 
+ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
+
 
 def options(
     yes: bool = flag("-y, --yes", "Do not ask first, as a saved name does on a terminal."),
@@ -83,9 +85,7 @@ def check(command: str, context: Any) -> None:
         refuse_read_only(name, _what(command, context))
     is_replaced = values.get("bootstrap") is not None and not command_hints.is_saved()
     for name in ("bootstrap", "client_config", "registry"):
-        source = context.get_parameter_source(name)
-        if source is not None and source.name in ("ENVIRONMENT", "DEFAULT_MAP"):
-            origin = "a variable" if source.name == "ENVIRONMENT" else "a config file"
+        if origin := ORIGINS.get(source_of(context, name)):
             value = command_hints.without_password(str(values.get(name) or ""))
             output.note(f"using --{name.replace('_', '-')} {value}".rstrip() + f" of {origin}")
     if is_replaced or (command.startswith("schema") and values.get("registry")):
@@ -110,8 +110,7 @@ def _what(command: str, context: Any) -> str:
 
 
 def _confirm(command: str, context: Any, where: str) -> None:
-    is_answered = context.get_parameter_source("yes").name == "COMMANDLINE"
-    if is_answered or sys.stdin is None or not sys.stdin.isatty():
+    if source_of(context, "yes") == TYPED or sys.stdin is None or not sys.stdin.isatty():
         return
     if not output.confirms(f"in {where}: {QUESTIONS[command](**context.params)}?"):
         raise UsageError("nothing was changed", f"{command} has to be confirmed", "--yes")

@@ -17,7 +17,7 @@ from kcluster.cli.options import (
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.errors import EXIT_NOT_RUNNING, InvalidInput, UsageError
+from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.model import SUPERVISOR
 from kcluster.processes.directories import free_name
 from kcluster.processes.links import forget_link
@@ -93,7 +93,7 @@ def end(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None
             raise
         from kcluster.processes.force import kill_cluster
 
-        if not kill_cluster(name, directory) and refused.exit_code == EXIT_NOT_RUNNING:
+        if not kill_cluster(name, directory) and isinstance(refused, NotRunning):
             raise
     _await_release(directory, pid)
 
@@ -248,21 +248,12 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         ]
         output.json({"schema": 1, "clusters": rows, "saved": others})
     elif rows or saved:
-        output.table(
-            ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"],
-            [list(row.values()) for row in rows]
-            + [
-                [
-                    name,
-                    "saved, read-only" if each.is_read_only else "saved",
-                    None,
-                    each.bootstrap,
-                    None,
-                ]
-                for name, each in saved.items()
-            ],
-            numbers=["BROKERS"],
-        )
+        cells = [list(row.values()) for row in rows]
+        for name, each in saved.items():
+            state = "saved, read-only" if each.is_read_only else "saved"
+            cells.append([name, state, None, each.bootstrap, None])
+        columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
+        output.table(columns, cells, numbers=["BROKERS"])
     else:
         output.note("no clusters; start one with kcluster up")
     for problem in problems:

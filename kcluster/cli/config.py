@@ -83,10 +83,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
     kcluster config path
     """
     rows = []
-    for owner, file in (
-        ("project", defaults.PROJECT_FILE),
-        ("user", defaults.user_file()),
-    ):
+    for owner, file in (("project", defaults.PROJECT_FILE), ("user", defaults.user_file())):
         state = "read" if file.is_file() else "not there"
         rows.append({"of": owner, "file": str(file.absolute()), "state": state})
     if output_format is Format.JSON:

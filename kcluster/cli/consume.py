@@ -194,8 +194,9 @@ def consume(
                 what = _GROUP_ERRORS[problem.code].format(group=group)
                 hint = naming("group describe", group, at)
                 raise UsageError(what, problem.code.name, hint) from None
-            # Its consumers wait for a missing topic, so that only a partition can be unknown.
-            raise records.refusal(problem.code, str(problem), " ".join(topics), at) from None
+            # Its consumers wait for a missing topic, but not for a partition of -p.
+            refused = problem.code, str(problem), " ".join(topics), at
+            raise records.refusal(*refused, lacks_topic=not partition) from None
         except KeyboardInterrupt:
             reading.report()
             raise

@@ -11,7 +11,7 @@ from pathlib import Path
 import typer
 
 from kcluster.cli import output
-from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, cluster_option
 from kcluster.cli.parameters import option
 from kcluster.command_hints import naming
 from kcluster.errors import UsageError
@@ -102,13 +102,8 @@ def env(
     for name, value in variables.items():
         output.document(_line(name, value, shell))
     if sys.stdout.isatty():
-        name = "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
-        is_fish = shell is Shell.FISH
-        way = (
-            f"kcluster env{name} --shell fish | source"
-            if is_fish
-            else f'eval "$(kcluster env{name})"'
-        )
+        command = f"kcluster env{cluster_option(cluster)}"
+        way = f"{command} --shell fish | source" if shell is Shell.FISH else f'eval "$({command})"'
         output.note(f"to set them in this shell: {way}")
 
 

@@ -364,9 +364,7 @@ def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) ->
         security = properties.security(_settings(file), str(Path(file)))
     if bootstrap is None and command_hints.target()[:1] != ("-c",):
         bootstrap = address_in(file) or _local(cluster, file)
-    if bootstrap is None:
-        return Target(cluster=cluster, security=security)
-    return Target(bootstrap, security=security)
+    return Target(bootstrap, cluster if bootstrap is None else None, security)
 
 
 def _local(cluster: str, file: str) -> str:

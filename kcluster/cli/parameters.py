@@ -47,6 +47,8 @@ OPTION_NAMES: Final = {"--coordinator": ("--controller", "--coordinator")}
 """An option that a command declares with one of these keys gets all names of that entry, also in
 config files and environment variables. The last name is the one that kcluster prints."""
 
+TYPED: Final = "COMMANDLINE"
+
 T = TypeVar("T")
 
 
@@ -126,6 +128,12 @@ def reader(param: Any) -> Reader:
     return found
 
 
+def source_of(context: Any, name: str) -> str:
+    """Return Click's name for where the value of a parameter comes from: TYPED, "ENVIRONMENT",
+    "DEFAULT_MAP" for a config file, or "DEFAULT", also for a command without that parameter."""
+    return str(getattr(context.get_parameter_source(name), "name", "DEFAULT"))
+
+
 def choices(param: Any) -> list[str]:
     """The texts that a parameter accepts; none if it also accepts others."""
     kind = reader(param).declared.kind
@@ -184,10 +192,8 @@ def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str
         key = "kcluster.overruled"
         if key not in context.meta:
             found = {name: each(context, parsed) for name, each in consumers.items()}
-            context.meta[key] = choose(
-                context,
-                {name: value for name, (value, its) in found.items() if its.name == "COMMANDLINE"},
-            )
+            typed = {name: value for name, (value, source) in found.items() if source.name == TYPED}
+            context.meta[key] = choose(context, typed)
         value, source = consumers[param.name](context, parsed)
         if param.name in context.meta[key]:
             return param.default, type(source).DEFAULT
@@ -305,8 +311,6 @@ def _read(value: Any, declared: Declared, metavar: str | None) -> Any:
     number = kind(value)
     low, high = declared.low, declared.high
     if (low is not None and number < low) or (high is not None and number > high):
-        known = (
-            f"x>={low}" if high is None else f"x<={high}" if low is None else f"{low}<=x<={high}"
-        )
-        raise ValueError(f"{number} is not in the range {known}")
+        span = f"x>={low}" if high is None else f"x<={high}" if low is None else f"{low}<=x<={high}"
+        raise ValueError(f"{number} is not in the range {span}")
     return number

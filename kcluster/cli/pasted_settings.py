@@ -76,14 +76,10 @@ def node(settings: ClientSettings) -> str:
         files = {"ca": settings.ca_file}
         if settings.certificate:
             files |= {"cert": settings.certificate, "key": settings.certificate}
-        lines += [
-            "  ssl: {",
-            *(
-                f'    {name}: require("fs").readFileSync({_text(file)}, "utf-8"),'
-                for name, file in files.items()
-            ),
-            "  },",
-        ]
+        lines.append("  ssl: {")
+        for name, file in files.items():
+            lines.append(f'    {name}: require("fs").readFileSync({_text(file)}, "utf-8"),')
+        lines.append("  },")
     if settings.mechanism == TOKENS:
         lines += [
             "  sasl: {",
@@ -106,6 +102,8 @@ def node(settings: ClientSettings) -> str:
     return "\n".join(["const settings = {", *lines, "};", *after])
 
 
+GO_CHECK: Final = ("if err != nil {", "\tpanic(err)", "}")
+
 GO_MECHANISMS: Final = {
     "SCRAM-SHA-256": ("scram", "AsSha256Mechanism"),
     "SCRAM-SHA-512": ("scram", "AsSha512Mechanism"),
@@ -120,30 +118,18 @@ def go(settings: ClientSettings) -> str:
     if settings.ca_file:
         before = [
             f"ca, err := os.ReadFile({_text(settings.ca_file)})",
-            "if err != nil {",
-            "\tpanic(err)",
-            "}",
+            *GO_CHECK,
             "pool := x509.NewCertPool()",
             "pool.AppendCertsFromPEM(ca)",
         ]
         own = ""
         if settings.certificate:
             file = _text(settings.certificate)
-            before += [
-                f"certificate, err := tls.LoadX509KeyPair({file}, {file})",
-                "if err != nil {",
-                "\tpanic(err)",
-                "}",
-            ]
+            before += [f"certificate, err := tls.LoadX509KeyPair({file}, {file})", *GO_CHECK]
             own = ", Certificates: []tls.Certificate{certificate}"
         options.append(f"kgo.DialTLSConfig(&tls.Config{{RootCAs: pool{own}}}),")
     if settings.mechanism == TOKENS:
-        before += [
-            f'token, err := os.ReadFile("{TOKEN_FILE}")',
-            "if err != nil {",
-            "\tpanic(err)",
-            "}",
-        ]
+        before += [f'token, err := os.ReadFile("{TOKEN_FILE}")', *GO_CHECK]
         token = "strings.TrimSpace(string(token))"
         options.append(f"kgo.SASL(oauth.Auth{{Token: {token}}}.AsMechanism()),")
     elif settings.mechanism:

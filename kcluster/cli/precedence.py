@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple
 
 from kcluster import command_hints
 from kcluster.cli import defaults, login, output
+from kcluster.cli.parameters import TYPED, source_of
 from kcluster.errors import InvalidInput, UsageError
 
 
@@ -111,11 +112,9 @@ def explain(context: Any) -> None:
     values of files and variables it does not use."""
     target: tuple[str, ...] = ()
     for option, name in (("-c", "cluster"), ("-b", "bootstrap")):
-        source = context.get_parameter_source(name)
-        if source is not None and source.name == "COMMANDLINE":
+        if source_of(context, name) == TYPED:
             target = option, context.params[name]
-    source = context.get_parameter_source("client_config")
-    command_hints.remember_target(target, has_file=source is not None and source.name != "DEFAULT")
+    command_hints.remember_target(target, has_file=source_of(context, "client_config") != "DEFAULT")
     if unused := context.meta.get(_NOTES):
         output.note(f"these settings do not apply to this command line: {', '.join(unused)}")
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from kcluster.cli import defaults
-from kcluster.cli.parameters import shared
+from kcluster.cli.parameters import TYPED, shared, source_of
 from kcluster.errors import InvalidInput
 
 FIRST_ID_MAX = 1_000_000_000
@@ -91,17 +91,12 @@ def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None
     """
     if schemas is None or wish is not False:
         return True if schemas is not None else wish
-    on, off = (_is_typed(context, name) for name in ("schemas", "schema_registry"))
+    on, off = (source_of(context, name) == TYPED for name in ("schemas", "schema_registry"))
     if on == off:
         raise InvalidInput("--schemas and --no-schema-registry cannot be used together",
                          "schemas are registered in the registry",
                          f"kcluster {context.info_name} --help")  # fmt: skip
     return on
-
-
-def _is_typed(context: typer.Context, name: str) -> bool:
-    source = context.get_parameter_source(name)
-    return source is not None and source.name == "COMMANDLINE"
 
 
 def sign_in(context: typer.Context, auth: str | None, no_auth: bool) -> tuple[str, ...] | None:
@@ -111,7 +106,7 @@ def sign_in(context: typer.Context, auth: str | None, no_auth: bool) -> tuple[st
     UsageError when the command line has both, and for unknown mechanisms.
     """
     if no_auth:
-        if _is_typed(context, "auth"):
+        if source_of(context, "auth") == TYPED:
             raise InvalidInput("--auth and --no-auth cannot be used together",
                              "the one requires a sign-in, and the other ends it",
                              "kcluster up --auth scram")  # fmt: skip

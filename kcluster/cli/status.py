@@ -24,12 +24,18 @@ from kcluster.cli.output import styled
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import following
 from kcluster.command_hints import typed
-from kcluster.errors import TimedOut
+from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.model import NO_LEADER, address_text, counted, time_text
 from kcluster.observe.composing import ask_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
-from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionStatus, ReplicaStatus
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    PartitionStatus,
+    ReplicaStatus,
+)
 from kcluster.observe.watch import watch as watch_cluster
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
@@ -99,11 +105,15 @@ def status(
             time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))
             asked_s = time.monotonic()
             found = ask()
+    _print(found, output_format)
+    return 0 if found.is_healthy else EXIT_UNHEALTHY
+
+
+def _print(found: ClusterSnapshot, output_format: Format) -> None:
     if output_format is Format.JSON:
         output.json(found)
     else:
         output.console().print(_report(found, is_wide=output_format is Format.WIDE))
-    return 0 if found.is_healthy else 10
 
 
 @contextmanager
@@ -131,15 +141,10 @@ def _watch(cluster: str, external: Target | None, output_format: Format) -> NoRe
     with `-o json` a line of JSON.
     """
     console = output.console()
-    is_wide = output_format is Format.WIDE
     if output_format is Format.JSON or not console.is_terminal:
         with _asking(cluster, external, 1_000) as ask:
             while True:
-                found = ask()
-                if output_format is Format.JSON:
-                    output.json(found)
-                else:
-                    console.print(_report(found, is_wide=is_wide))
+                _print(ask(), output_format)
     from rich.live import Live
 
     with (
@@ -147,7 +152,7 @@ def _watch(cluster: str, external: Target | None, output_format: Format) -> NoRe
         Live(console=console, auto_refresh=False, screen=True) as live,
     ):
         while True:
-            live.update(_report(ask(), is_wide=is_wide), refresh=True)
+            live.update(_report(ask(), is_wide=output_format is Format.WIDE), refresh=True)
 
 
 def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
@@ -239,13 +244,9 @@ def _brokers(found: ClusterSnapshot, *, is_wide: bool) -> Any:
             row.append(broker.rack)
     if is_wide:
         columns += ["STARTS", "LAST END", "DATA"]
-        rows[0] += [
-            found.coordinator.starts,
-            found.coordinator.last_end,
-            found.coordinator.data_dir,
-        ]
-        for row, broker in zip(rows[1:], found.brokers, strict=True):
-            row += [broker.starts, broker.last_end, broker.data_dir]
+        processes: list[CoordinatorStatus | BrokerStatus] = [found.coordinator, *found.brokers]
+        for row, process in zip(rows, processes, strict=True):
+            row += [process.starts, process.last_end, process.data_dir]
     return output.make_table(
         columns, rows,
         numbers=["PID", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS", "MAX LAG", "STARTS"],
@@ -303,12 +304,9 @@ def _partitions(found: ClusterSnapshot, *, is_wide: bool) -> Any:
             leader.high_watermark if leader else None,
         ]
         for broker in found.brokers:
-            text = cell(replicas.get(broker.id), is_wide=is_wide)
-            if broker.id in partition.adding:
-                text = f"+{text}"
-            elif broker.id in partition.removing:
-                text = f"-{text}"
-            row.append(text)
+            replica = replicas.get(broker.id)
+            text = "" if replica is None else cell(replica, is_wide=is_wide)
+            row.append(_change_mark(broker.id, partition) + text)
         rows.append(row)
     numbers = ["LEADER", "EPOCH", "HIGH WATERMARK"]
     if found.external is None:
@@ -316,22 +314,17 @@ def _partitions(found: ClusterSnapshot, *, is_wide: bool) -> Any:
     return _known_columns(columns, rows, numbers)
 
 
-def _external_replica(replica: ReplicaStatus | None, *, is_wide: bool) -> str:
+def _external_replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
     """The cell for one replica, with as much of "F 12M lag 17" as is known."""
-    if replica is None:
-        return ""
     words = [MARKS[replica.role], _size(replica.size), replica.lag and f"lag {replica.lag}"]
     if is_wide and replica.log_end is not None:
-        words.append(
-            f"[{'' if replica.log_start is None else replica.log_start}..{replica.log_end})"
-        )
+        start = "" if replica.log_start is None else replica.log_start
+        words.append(f"[{start}..{replica.log_end})")
     return " ".join(str(word) for word in words if word)
 
 
-def _replica(replica: ReplicaStatus | None, *, is_wide: bool) -> str:
-    """The cell for one replica, such as "F 3 seg 12M lag 17"; "" without a replica."""
-    if replica is None:
-        return ""
+def _replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
+    """The cell for one replica, such as "F 3 seg 12M lag 17"."""
     mark = MARKS[replica.role]
     if replica.log_end is None:
         return mark
@@ -355,7 +348,10 @@ def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
                 partition.partition,
                 partition.leader if partition.leader != NO_LEADER else "none",
                 partition.leader_epoch,
-                [_marked(replica.broker, partition) for replica in partition.replicas],
+                [
+                    f"{each.broker}{_change_mark(each.broker, partition)}"
+                    for each in partition.replicas
+                ],
                 partition.isr,
                 leader.log_start if leader else None,
                 leader.high_watermark if leader else None,
@@ -365,7 +361,6 @@ def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
     return rows
 
 
-def _marked(broker: int, partition: PartitionStatus) -> str:
-    """The broker's id; "4+" while its replica is being added, "1-" while it is being removed."""
-    mark = "+" if broker in partition.adding else "-" if broker in partition.removing else ""
-    return f"{broker}{mark}"
+def _change_mark(broker: int, partition: PartitionStatus) -> str:
+    """Return "+" while the broker's replica is being added, "-" while it is being removed."""
+    return "+" if broker in partition.adding else "-" if broker in partition.removing else ""

@@ -20,6 +20,7 @@ from kcluster.cli.options import (
     RegistryUrl,
     SaveAs,
     SaveReadOnlyAs,
+    cluster_option,
     milliseconds,
 )
 from kcluster.cli.parameters import flag, option
@@ -98,7 +99,7 @@ def top(
         raise UsageError(
             "the screen needs a terminal",
             problem,
-            f"kcluster status --watch{_suffix(cluster) if external is None else ''}",
+            f"kcluster status --watch{cluster_option(cluster) if external is None else ''}",
         )
     if external is None:
         running_cluster(cluster)
@@ -188,7 +189,7 @@ def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -
         raise UsageError(
             "the screen was closed by a bug in kcluster",
             "the cluster is still running",
-            f"kcluster status{'' if is_external else _suffix(cluster)}",
+            f"kcluster status{'' if is_external else cluster_option(cluster)}",
         )
     if is_external:
         return
@@ -201,9 +202,8 @@ def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -
         end(cluster)
         output.note(f"cluster {cluster} is down; its data is kept")
     else:
-        output.note(
-            f"cluster {cluster} is still running; to stop it: kcluster down{_suffix(cluster)}"
-        )
+        down = f"kcluster down{cluster_option(cluster)}"
+        output.note(f"cluster {cluster} is still running; to stop it: {down}")
 
 
 def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
@@ -230,7 +230,3 @@ def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
         print_report(msgspec.json.decode(load.report, type=Report))
     else:
         output.note(f"the load could not check for lost records: {load.problem}")
-
-
-def _suffix(cluster: str) -> str:
-    return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"

@@ -24,6 +24,7 @@ from kcluster.cli.broker_settings import broker_settings
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     ClusterName,
+    cluster_option,
     milliseconds,
     new_topic,
     rack_names,
@@ -51,7 +52,7 @@ from kcluster.cli.start_options import (
 )
 from kcluster.cli.top import no_screen_because, show
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
-from kcluster.model import COORDINATOR, REGISTRY
+from kcluster.model import COORDINATOR, REGISTRY, counted
 from kcluster.processes.launch import Launch
 
 app = typer.Typer()
@@ -311,56 +312,46 @@ class _Up:
                 output.data(line["bootstrap"])
                 for note in line["notes"]:
                     output.note(note)
-                self._register_schemas()
-                self._serve_metrics()
+                self._start_extras()
                 self._hints()
             case "stopped":
                 output.note(f"cluster {self._name} is down")
 
     def _hints(self) -> None:
-        suffix = "" if self._name == DEFAULT_CLUSTER else f" -c {self._name}"
         output.note("try next:")
-        for line in (
-            f"kcluster produce orders{suffix}",
-            f"kcluster kill-broker --random{suffix}",
-            f"kcluster top{suffix}",
-        ):
-            output.note(f"  {line}")
+        for command in ("produce orders", "kill-broker --random", "top"):
+            output.note(f"  kcluster {command}{cluster_option(self._name)}")
         if not self._request["is_detached"]:
             output.note("Ctrl-C stops the cluster and keeps its data")
 
     def _create_topics(self) -> None:
-        if not self._topics:
-            return
-        from kcluster.cli.topic import create_topics
+        if self._topics:
+            from kcluster.cli.topic import create_topics
 
-        create_topics(self._name, self._topics)
+            create_topics(self._name, self._topics)
+
+    def _start_extras(self) -> None:
+        """Register schemas and serve metrics. The cluster is up, so that an error of either does
+        not end the command."""
+        for step in (self._register_schemas, self._serve_metrics):
+            try:
+                step()
+            except UsageError as problem:
+                output.error(problem)
+                self._exit_code = problem.exit_code
 
     def _register_schemas(self) -> None:
-        if self._schemas is None:
-            return
-        from kcluster.model import counted
-        from kcluster.processes.schemas import register
+        if self._schemas is not None:
+            from kcluster.processes.schemas import register
 
-        try:
             count = register(self._name, self._schemas, output.note)
             output.note(f"registered {counted(count, 'schema')} from {self._schemas}")
-        except UsageError as problem:
-            # The cluster is up, so this error does not end the command.
-            output.error(problem)
-            self._exit_code = problem.exit_code
 
     def _serve_metrics(self) -> None:
-        if self._metrics_port is None:
-            return
-        from kcluster.cli.metrics import serve_beside
+        if self._metrics_port is not None:
+            from kcluster.cli.metrics import serve_beside
 
-        try:
             output.note(f"metrics: {serve_beside(self._name, self._metrics_port)}")
-        except UsageError as problem:
-            # The cluster is up, so this error does not end the command.
-            output.error(problem)
-            self._exit_code = problem.exit_code
 
     def _attach(self, running: dict[str, Any]) -> int:
         if running["differences"]:
@@ -375,8 +366,7 @@ class _Up:
         self._is_up = True
         self._create_topics()
         output.data(running["bootstrap"])
-        self._register_schemas()
-        self._serve_metrics()
+        self._start_extras()
         return self._exit_code
 
     def _interrupted(self, number: int, frame: object) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -57,7 +56,17 @@ def check(cluster: str) -> Report:
     from kcluster.files import verify as checking
 
     target = _target(cluster)
-    return _with_bar(lambda progress: checking.verify(target, progress))
+    if output.is_quiet() or not sys.stderr.isatty():
+        return checking.verify(target, None)
+    from rich.progress import Progress
+
+    with Progress(console=output.console(is_error=True), transient=True) as bar:
+        task = bar.add_task("verify", total=None)
+
+        def progress(partition: str, done: int, total: int) -> None:
+            bar.update(task, description=partition, completed=done, total=max(total, 1))
+
+        return checking.verify(target, progress)
 
 
 def _target(name: str) -> Cluster:
@@ -77,10 +86,8 @@ def _target(name: str) -> Cluster:
                              f"kcluster status -c {name}")  # fmt: skip
 
         def replica_states() -> Any:
-            states = control.states()
-            return {
-                id: report.replicas for id, report in ask_broker_reports(servers, states).items()
-            }
+            reports = ask_broker_reports(servers, control.states())
+            return {id: report.replicas for id, report in reports.items()}
 
         return checking.Cluster(name, directory, brokers, image, replica_states, known.options)
     try:
@@ -90,21 +97,6 @@ def _target(name: str) -> Cluster:
             "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
         ) from error  # fmt: skip
     return checking.Cluster(name, directory, brokers, image, options=known.options)
-
-
-def _with_bar(work: Callable[[Any], Report]) -> Report:
-    """Run `work`, with a progress bar on a terminal."""
-    if output.is_quiet() or not sys.stderr.isatty():
-        return work(None)
-    from rich.progress import Progress
-
-    with Progress(console=output.console(is_error=True), transient=True) as bar:
-        task = bar.add_task("verify", total=None)
-
-        def progress(partition: str, done: int, total: int) -> None:
-            bar.update(task, description=partition, completed=done, total=max(total, 1))
-
-        return work(progress)
 
 
 def _show(report: Report) -> None:
