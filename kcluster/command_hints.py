@@ -79,7 +79,7 @@ _target: tuple[str, ...] = ()
 _login: tuple[str, ...] = ()
 """The options of LOGIN of this command line, with their values."""
 _registry: tuple[str, ...] = ()
-"""The options --registry... of this command line, without a sign-in in the URL."""
+"""The options --registry... of this command line, without the credentials in the URL."""
 _has_file = False
 """Whether the command has a properties file, from any place."""
 _is_saved = False

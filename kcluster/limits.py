@@ -90,7 +90,7 @@ class Limits(msgspec.Struct, frozen=True):
     share_session_partitions: int = 200_000
     """Partitions in all share sessions of one broker."""
     unverified_requests: int = 2_000
-    """Produce requests of transactions that wait for the answer of transaction coordinators."""
+    """Produce requests of transactions that wait for the response of transaction coordinators."""
     unverified_bytes: int = 64 << 20
     """The size of their batches. One more request may begin below it."""
     group_members: int = 10_000

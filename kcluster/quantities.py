@@ -48,7 +48,7 @@ def number(text: str, *, is_size: bool = False) -> int | float:
 
 
 def whole(text: str, *, is_size: bool = False) -> int:
-    """The same, but a ValueError for a number with a fraction."""
+    """Parse a whole number as `number` does. Raises ValueError for a number with a fraction."""
     value = number(text, is_size=is_size)
     if isinstance(value, float):
         raise ValueError(f"{text!r} is not a whole number")

@@ -5,7 +5,7 @@ registry    finds the module of a command
 output      prints: data to standard output, notes and errors to standard error
 parameters  declares options and arguments, and reads their values
 options     options that several commands share
-login       how commands with --bootstrap connect and sign in; `registry_login` for --registry
+login       how commands with --bootstrap connect and authenticate; `registry_login` for --registry
 defaults    option values from config files and environment variables
 precedence  which cluster a command uses when the command line, variables and files name several
 changes     refuses, announces or confirms a change of a cluster that has a saved name

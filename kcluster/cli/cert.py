@@ -71,8 +71,8 @@ def _show(kind: str, cluster: str) -> None:
     from kcluster.processes import certificates
     from kcluster.supervisor_client.find import running_cluster
 
-    found = running_cluster(cluster)
-    directory = _directory(cluster, found)
+    cluster_file = running_cluster(cluster)
+    directory = _directory(cluster, cluster_file)
     own = directory / "broker.pem"
     if certificates.current(directory) is None and own.exists():
         raise UsageError(
@@ -84,7 +84,10 @@ def _show(kind: str, cluster: str) -> None:
     from kcluster.processes.issuing import issue_for_brokers
 
     issue_for_brokers(
-        directory, certificates.hosts_of(found), kind, addresses=certificates.addresses_of(found)
+        directory,
+        certificates.hosts_of(cluster_file),
+        kind,
+        addresses=certificates.addresses_of(cluster_file),
     )
     output.tick(f"new connections get {certificates.KINDS[kind]}")
     if kind != "good":
@@ -162,10 +165,10 @@ def client(
     output.note(f"its subject is {subject}")
 
 
-def _directory(name: str, found: ClusterFile) -> Path:
+def _directory(name: str, cluster_file: ClusterFile) -> Path:
     from kcluster.supervisor_client.find import locate, security_dir
 
-    if not found.security.has_tls:
+    if not cluster_file.security.has_tls:
         raise UsageError(
             f"cluster {name} does not use TLS",
             "its Kafka port speaks plain text, so that there are no certificates",

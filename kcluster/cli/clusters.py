@@ -209,10 +209,10 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     problems: list[UsageError] = []
     missing = []
     for name, directory in list_recorded():
-        state, known = "away", None
+        state, cluster_file = "away", None
         try:
-            known = read_cluster(directory)
-            if known is not None:
+            cluster_file = read_cluster(directory)
+            if cluster_file is not None:
                 pid = holder(directory)
                 state = "stopped" if pid is None else "running"
                 if pid and process_table.is_stopped(pid):
@@ -229,8 +229,8 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
             {
                 "name": name,
                 "state": state,
-                "brokers": None if known is None else len(known.brokers),
-                "bootstrap": None if known is None else known.bootstrap,
+                "brokers": None if cluster_file is None else len(cluster_file.brokers),
+                "bootstrap": None if cluster_file is None else cluster_file.bootstrap,
                 "directory": str(directory),
             }
         )

@@ -243,7 +243,7 @@ def _check_grep(text: str | None, group: str | None, command: str, *, ignores_ca
 
 def _alone(transport: Transport, reading: Reading, partitions: list[int] | None) -> None:
     consumer = Consumer(transport, isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC)
-    reading.look_for_topics(consumer.topics)
+    reading.check_topics(consumer.topics)
     with nullcontext() if reading.grep is None else reading.grep.searching(consumer):
         for topic in reading.topics:
             consumer.assign(topic, partitions, reading.position)
@@ -263,9 +263,9 @@ def _as_member(transport: Transport, reading: Reading, group: str) -> None:
         isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC,
     )  # fmt: skip
     is_idle = False
-    """Whether it was printed that this member has no partition."""
+    """Whether the command has printed that this member has no partition."""
     try:
-        reading.look_for_topics(consumer.topics)
+        reading.check_topics(consumer.topics)
         with signals() as received:
             while not received and not reading.is_over(consumer):
                 consumer.done(reading.poll(consumer, MEMBER_POLL_MS))

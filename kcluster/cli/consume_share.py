@@ -55,7 +55,7 @@ def prepare(
 ) -> None:
     """Print which topics are missing. With --from, set where the group begins if it is new."""
     with admin_of(cluster, bootstrap) as admin:
-        reading.look_for_topics(lambda: [each.name for each in admin.topics(internal=True)])
+        reading.check_topics(lambda: [each.name for each in admin.topics(internal=True)])
         if not has_start:
             return
         kinds = [each.type for each in admin.groups() if each.group == group]

@@ -35,18 +35,18 @@ def doctor(
     from kcluster.processes.workdir import data_home, locate
 
     locate(cluster)  # raises UsageError for an invalid name before anything is printed
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for checks in (check_machine(data_home()), check_cluster(cluster)):
         for finding in checks:
-            found.append(finding)
+            findings.append(finding)
             if output_format is not Format.JSON:
                 output.finding(finding.verdict, finding.check, finding.text, finding.hint)
-    wrong = sum(finding.verdict == WRONG for finding in found)
+    wrong = sum(finding.verdict == WRONG for finding in findings)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "cluster": cluster, "checks": found})
+        output.json({"schema": 1, "cluster": cluster, "checks": findings})
     else:
-        warned = sum(finding.verdict == WARNING for finding in found)
-        fine = sum(finding.verdict == OK for finding in found)
+        warned = sum(finding.verdict == WARNING for finding in findings)
+        fine = sum(finding.verdict == OK for finding in findings)
         output.note(
             f"{counted(fine, 'check')} passed, {counted(warned, 'warning')}, {wrong} failed"
         )

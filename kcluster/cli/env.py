@@ -68,7 +68,7 @@ def env(
     from kcluster.supervisor_client.find import running_cluster
 
     try:
-        found = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
+        settings = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
     except UnknownPassword as error:
         from kcluster.cli.user import exists
         from kcluster.supervisor_client.passwords import ADMIN
@@ -85,9 +85,9 @@ def env(
     if client is not None:
         from kcluster.cli import pasted_settings
 
-        output.document(getattr(pasted_settings, client.value)(found))
+        output.document(getattr(pasted_settings, client.value)(settings))
         return
-    variables = found.environment | {
+    variables = settings.environment | {
         "KCLUSTER_CLUSTER": cluster,
         "KCLUSTER_DIRECTORY": str(locate(cluster).absolute()),
     }

@@ -84,14 +84,16 @@ def events(
     """
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
-    directory, known = recorded_cluster(cluster)
+    directory, cluster_file = recorded_cluster(cluster)
     if follow and holder(directory) is None:
         raise NotRunning(
             f"cluster {cluster} is not running",
             "there are no new events to wait for",
             f"kcluster events -c {cluster}",
         )
-    wanted = _filter(what, types, process_ids(broker, [each.id for each in known.brokers]), since)
+    wanted = _filter(
+        what, types, process_ids(broker, [each.id for each in cluster_file.brokers]), since
+    )
     last = -1
     kept: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _journal(directory):
@@ -100,9 +102,11 @@ def events(
             kept.append(event)
     if lines:
         _note_loss(directory, wanted, kept[0].at_ms if len(kept) == lines else wanted.since_ms)
-    _print(kept, output_format, known.first_id)
+    _print(kept, output_format, cluster_file.first_id)
     if follow:
-        _print(filter(wanted.matches, _new_events(cluster, last)), output_format, known.first_id)
+        _print(
+            filter(wanted.matches, _new_events(cluster, last)), output_format, cluster_file.first_id
+        )
 
 
 def _filter(what: str | None, types: str | None, brokers: list[int], since: str | None) -> Filter:

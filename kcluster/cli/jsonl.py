@@ -65,7 +65,7 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
     value_base64: str | msgspec.UnsetType = msgspec.UNSET
     key_base64: str | msgspec.UnsetType = msgspec.UNSET
     header_list: list[_Header] = []
-    """Used instead of `headers` when a name occurs twice or a value is not text."""
+    """This list replaces `headers` when a name occurs twice or a value is not text."""
     topic: str | None = None
     offset: int | None = None
     decoded: msgspec.Raw = NOT_GIVEN

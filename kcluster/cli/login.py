@@ -137,7 +137,7 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
 
 
 def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
-    """As `registry`, but raises UsageError when there is no registry."""
+    """Return the client that `registry` finds. Raises UsageError when there is no registry."""
     client = registry(cluster, bootstrap, url)
     if client is not None:
         return client
@@ -187,7 +187,7 @@ def external(
 
 
 def saved_target(name: str) -> Target | None:
-    """The cluster that is saved under this name, with its own sign-in. None for other names."""
+    """The cluster that is saved under this name, with its own credentials. None for other names."""
     from kcluster.supervisor_client.saved import read_saved
 
     saved = read_saved(name)
@@ -291,7 +291,7 @@ def _values(cluster: str) -> dict[str, Any]:
 
 
 def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
-    """Return the options for the registry. A saved sign-in applies only to the saved URL."""
+    """Return the options for the registry. Saved credentials apply only to the saved URL."""
     if url is not None:
         return {"registry": url, **_given_for_registry}
     is_saved = command_hints.is_saved() and "client_config" not in _given

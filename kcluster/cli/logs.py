@@ -41,9 +41,13 @@ def logs(
     \b
     kcluster logs 2 coordinator -f
     """
-    directory, known = recorded_cluster(cluster)
-    valid = ["supervisor", "coordinator", *(process_name(broker.id) for broker in known.brokers)]
-    if known.registry_port:
+    directory, cluster_file = recorded_cluster(cluster)
+    valid = [
+        "supervisor",
+        "coordinator",
+        *(process_name(broker.id) for broker in cluster_file.brokers),
+    ]
+    if cluster_file.registry_port:
         valid.append("registry")
     names = [f"broker-{name}" if name.isdigit() else name for name in who or valid]
     names = ["coordinator" if name in CONTROLLER_NAMES else name for name in names]

@@ -109,7 +109,8 @@ GO_MECHANISMS: Final = {
     "SCRAM-SHA-512": ("scram", "AsSha512Mechanism"),
     "PLAIN": ("plain", "AsMechanism"),
 }
-"""The package of franz-go for a mechanism, and the method that makes it of a login."""
+"""The package of franz-go for a mechanism, and the method that makes it of a user and a
+password."""
 
 
 def go(settings: ClientSettings) -> str:
@@ -134,8 +135,8 @@ def go(settings: ClientSettings) -> str:
         options.append(f"kgo.SASL(oauth.Auth{{Token: {token}}}.AsMechanism()),")
     elif settings.mechanism:
         package, method = GO_MECHANISMS[settings.mechanism]
-        login = f"User: {_text(settings.user)}, Pass: {_text(settings.password)}"
-        options.append(f"kgo.SASL({package}.Auth{{{login}}}.{method}()),")
+        credentials = f"User: {_text(settings.user)}, Pass: {_text(settings.password)}"
+        options.append(f"kgo.SASL({package}.Auth{{{credentials}}}.{method}()),")
     lines = [f"\t{option}" for option in options]
     url = settings.registry_url
     after = [f"const schemaRegistryURL = {_text(url)}"] if url else []

@@ -140,7 +140,7 @@ def _options(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
 
 
 def _later(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
-    """Those of `others` that come from a later place than the option `name`."""
+    """The options among `others` that come from a later place than the option `name`."""
     first = given.get(name)
     return {each for each in others if first and each in given and given[each].place < first.place}
 
@@ -160,10 +160,10 @@ def _of_choice(given: Options, choice: Choice) -> set[str]:
     def applies(name: str, place: Place) -> bool:
         from kcluster.supervisor_client.find import is_saved
 
-        meant = next((each.value for each in named if each.place <= place), None)
-        is_local = meant is not None and ":" not in meant and not is_saved(meant)
-        if meant is not None and not (is_local and ":" in chosen.value):
-            return not set(meant.split(",")).isdisjoint(chosen.value.split(","))
+        intended = next((each.value for each in named if each.place <= place), None)
+        is_local = intended is not None and ":" not in intended and not is_saved(intended)
+        if intended is not None and not (is_local and ":" in chosen.value):
+            return not set(intended.split(",")).isdisjoint(chosen.value.split(","))
         if ":" in chosen.value:
             return True
         return "registry" not in name and not is_saved(chosen.value)

@@ -160,7 +160,7 @@ class Reading:
             output.note("")
             output.note(f"{counted(self._count, 'record')} read")
 
-    def look_for_topics(self, listed: Callable[[], list[str]]) -> None:
+    def check_topics(self, listed: Callable[[], list[str]]) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a
         UsageError, because the command would wait for them without end."""
         try:

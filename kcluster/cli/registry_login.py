@@ -1,4 +1,4 @@
-"""How a command signs in to a schema registry.
+"""How a command authenticates to a schema registry.
 
 The registry of a local cluster has the users of its brokers. Any other registry only gets a
 password that was given for it: in its URL, by the options --registry-..., or in the properties file

@@ -55,14 +55,14 @@ def segments(
     from kcluster.processes.workdir import holder
     from kcluster.supervisor_client.find import recorded_cluster
 
-    directory, known = recorded_cluster(cluster)
-    known_ids = [each.id for each in known.brokers]
+    directory, cluster_file = recorded_cluster(cluster)
+    known_ids = [each.id for each in cluster_file.brokers]
     wanted = _wanted(directory, known_ids, process_ids(broker, known_ids), what, cluster)
     now_ms, clock = time.time_ns() // 1_000_000, read_clock(directory)
     found = [each for tp, id in wanted for each in read_segments(directory, id, tp, now_ms, clock)]
     if output_format is Format.JSON:
         listed = [
-            msgspec.structs.replace(each, broker=output_id(each.broker, known.first_id))
+            msgspec.structs.replace(each, broker=output_id(each.broker, cluster_file.first_id))
             for each in found
         ]
         output.json({"schema": 1, "cluster": cluster, "segments": listed})
@@ -102,8 +102,8 @@ def _wanted(
                 f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}",
             )
     is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
-    looked_at = brokers or ([COORDINATOR] if is_metadata else known_ids)
-    there = [(tp, id) for id in looked_at for tp in partitions_of(directory, id)]
+    processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
+    there = [(tp, id) for id in processes for tp in partitions_of(directory, id)]
     found = [(tp, id) for tp, id in there if what is None or what in (tp.topic, str(tp))]
     if what is not None and not found:
         topics = sorted({tp.topic for tp, _ in there})

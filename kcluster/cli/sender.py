@@ -49,11 +49,11 @@ LATE_S = 5.0
 """How much later than its last deadline a record may be reported as failed."""
 
 
-class Outcome(enum.Enum):
+class TransactionOutcome(enum.Enum):
     COMMITTED = "committed"
     ABORTED = "aborted"
     UNKNOWN = "unknown"
-    """The commit was begun, and its answer has not arrived."""
+    """The commit was begun, and its response has not arrived."""
 
 
 class _RecordRefused(Exception):
@@ -90,7 +90,7 @@ class Sender:
         self._has_warned_of_seconds = False
         self._commits = False
         """The records are in a transaction, and it will be committed."""
-        self._outcome = Outcome.ABORTED
+        self._outcome = TransactionOutcome.ABORTED
         """What has become of the transaction, if the settings have a transactional id."""
 
     def handling_signals(self) -> AbstractContextManager[None]:
@@ -112,8 +112,8 @@ class Sender:
             if aborts:
                 transaction.abort()
                 return
-            self._outcome = Outcome.UNKNOWN
-        self._outcome = Outcome.COMMITTED
+            self._outcome = TransactionOutcome.UNKNOWN
+        self._outcome = TransactionOutcome.COMMITTED
 
     def read(self) -> bytes:
         """The next chunk of the standard input; b"" at its end. Records are sent while waiting."""
@@ -279,11 +279,11 @@ class Sender:
     def _report_transaction(self, name: str) -> None:
         written = counted(self._acknowledged, "record")
         match self._outcome:
-            case Outcome.COMMITTED:
+            case TransactionOutcome.COMMITTED:
                 output.tick(f"transaction {name} committed: {written} written to {self._topic}")
-            case Outcome.ABORTED:
+            case TransactionOutcome.ABORTED:
                 output.note(f"transaction {name} aborted: read_committed skips its {written}")
-            case Outcome.UNKNOWN:
+            case TransactionOutcome.UNKNOWN:
                 output.note(
                     f"it is not known whether transaction {name} was committed; see: kcluster"
                     f" transaction describe {name}{self._at}"
@@ -291,5 +291,5 @@ class Sender:
 
 
 def may_be_seconds(timestamp: int) -> bool:
-    """Whether this is a date in 1970 in milliseconds, but one between 2001 and 2286 in seconds."""
+    """Whether a timestamp is in 1970 if it counts ms, but from 2001 to 2286 if it counts s."""
     return 10**9 <= timestamp < 10**10

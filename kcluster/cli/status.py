@@ -89,35 +89,35 @@ def status(
     if watch:
         with following():
             _watch(cluster, external, output_format)
-    with _asking(cluster, external) as ask:
+    with _snapshots(cluster, external) as next_snapshot:
         asked_s = time.monotonic()
-        found = ask()
+        snapshot = next_snapshot()
         deadline = RecoveryDeadline(time.monotonic(), timeout_s)
-        while wait_healthy and not found.is_healthy:
-            if deadline.has_passed(time.monotonic(), distances_of(found)):
+        while wait_healthy and not snapshot.is_healthy:
+            if deadline.has_passed(time.monotonic(), distances_of(snapshot)):
                 waited = timeout or f"{STALLED_S:g}s without progress"
                 raise TimedOut(
-                    f"cluster {cluster} is still {found.health} after {waited}",
-                    "; ".join(found.problems),
+                    f"cluster {cluster} is still {snapshot.health} after {waited}",
+                    "; ".join(snapshot.problems),
                     f"kcluster status -c {cluster}" if external is None else "kcluster status",
                 )
-            # Large answers take the brokers time that they need to recover.
+            # Large responses take the brokers time that they need to recover.
             time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))
             asked_s = time.monotonic()
-            found = ask()
-    _print(found, output_format)
-    return 0 if found.is_healthy else EXIT_UNHEALTHY
+            snapshot = next_snapshot()
+    _print(snapshot, output_format)
+    return 0 if snapshot.is_healthy else EXIT_UNHEALTHY
 
 
-def _print(found: ClusterSnapshot, output_format: Format) -> None:
+def _print(snapshot: ClusterSnapshot, output_format: Format) -> None:
     if output_format is Format.JSON:
-        output.json(found)
+        output.json(snapshot)
     else:
-        output.console().print(_report(found, is_wide=output_format is Format.WIDE))
+        output.console().print(_report(snapshot, is_wide=output_format is Format.WIDE))
 
 
 @contextmanager
-def _asking(
+def _snapshots(
     cluster: str, external: Target | None, interval_ms: int | None = None
 ) -> Iterator[Callable[[], ClusterSnapshot]]:
     """A function that returns the next snapshot: after `interval_ms`, or at once for None."""
@@ -142,78 +142,86 @@ def _watch(cluster: str, external: Target | None, output_format: Format) -> NoRe
     """
     console = output.console()
     if output_format is Format.JSON or not console.is_terminal:
-        with _asking(cluster, external, 1_000) as ask:
+        with _snapshots(cluster, external, 1_000) as next_snapshot:
             while True:
-                _print(ask(), output_format)
+                _print(next_snapshot(), output_format)
     from rich.live import Live
 
     with (
-        _asking(cluster, external, WATCH_MS) as ask,
+        _snapshots(cluster, external, WATCH_MS) as next_snapshot,
         Live(console=console, auto_refresh=False, screen=True) as live,
     ):
         while True:
-            live.update(_report(ask(), is_wide=output_format is Format.WIDE), refresh=True)
+            live.update(
+                _report(next_snapshot(), is_wide=output_format is Format.WIDE), refresh=True
+            )
 
 
-def _report(found: ClusterSnapshot, *, is_wide: bool) -> Group:
+def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     from rich.console import Group
     from rich.text import Text
 
-    silent = found.external.silent if found.external else {}
-    running = sum(each.state == "running" and each.id not in silent for each in found.brokers)
-    style = {"ok": "bold green", "degraded": "bold yellow"}.get(found.health, "bold red")
+    silent = snapshot.external.silent if snapshot.external else {}
+    running = sum(each.state == "running" and each.id not in silent for each in snapshot.brokers)
+    style = {"ok": "bold green", "degraded": "bold yellow"}.get(snapshot.health, "bold red")
     head = Text.assemble(
-        (found.name, "bold"),
+        (snapshot.name, "bold"),
         "  ",
-        (found.health.upper(), style),
-        f"  brokers {running}/{len(found.brokers)}",
-        _controller(found),
-        f"  clock {time_text(found.clock_ahead_ms)} ahead" if found.clock_ahead_ms else "",
+        (snapshot.health.upper(), style),
+        f"  brokers {running}/{len(snapshot.brokers)}",
+        _controller(snapshot),
+        f"  clock {time_text(snapshot.clock_ahead_ms)} ahead" if snapshot.clock_ahead_ms else "",
     )
-    parts: list[Any] = [head, styled(f"bootstrap {found.bootstrap}")]
-    if found.security.text:
-        parts.append(styled(f"security  {found.security.text}"))
-    if (registry := found.schema_registry) is not None:
+    parts: list[Any] = [head, styled(f"bootstrap {snapshot.bootstrap}")]
+    if snapshot.security.text:
+        parts.append(styled(f"security  {snapshot.security.text}"))
+    if (registry := snapshot.schema_registry) is not None:
         process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
         parts.append(styled(f"registry  {registry.url}  {registry.state}{process}"))
-    parts += [styled(f"! {problem}", "yellow") for problem in found.problems]
-    parts += [styled(f"fault {_fault(fault, found.at_ms)}", "yellow") for fault in found.faults]
-    shown = found.notices if is_wide else found.notices[:NOTICES_SHOWN]
+    parts += [styled(f"! {problem}", "yellow") for problem in snapshot.problems]
+    parts += [
+        styled(f"fault {_fault(fault, snapshot.at_ms)}", "yellow") for fault in snapshot.faults
+    ]
+    shown = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
     parts += [styled(f"· {notice}", "dim") for notice in shown]
-    if len(shown) < len(found.notices):
-        more = len(found.notices) - len(shown)
+    if len(shown) < len(snapshot.notices):
+        more = len(snapshot.notices) - len(shown)
         parts.append(styled(typed(f"· {more} more: kcluster status -o wide"), "dim"))
-    waits = held_back_texts(found)
+    waits = held_back_texts(snapshot)
     if len(waits) > NOTICES_SHOWN:
         others = counted(len(waits) - NOTICES_SHOWN, "other transaction")
         waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
     parts += [styled(typed(f"· {text}")) for text in waits]
-    if found.external is None:
-        parts += [styled(""), _brokers(found, is_wide=is_wide)]
+    if snapshot.external is None:
+        parts += [styled(""), _brokers(snapshot, is_wide=is_wide)]
     else:
         parts += [
             styled(f"· not known: {names}, because {why}", "dim")
-            for why, names in found.external.unknown_by_reason().items()
+            for why, names in snapshot.external.unknown_by_reason().items()
         ]
-        if found.brokers:
-            parts += [styled(""), _external_brokers(found, silent, is_wide=is_wide)]
-    if found.partitions:
-        moving = sum(partition.is_reassigning for partition in found.partitions)
+        if snapshot.brokers:
+            parts += [styled(""), _external_brokers(snapshot, silent, is_wide=is_wide)]
+    if snapshot.partitions:
+        moving = sum(partition.is_reassigning for partition in snapshot.partitions)
         legend = LEGEND + (REASSIGNMENT_LEGEND if moving else "")
-        parts += [styled(""), _partitions(found, is_wide=is_wide), styled(legend, "dim")]
+        parts += [styled(""), _partitions(snapshot, is_wide=is_wide), styled(legend, "dim")]
         if moving:
             text = f"{counted(moving, 'partition')} being reassigned"
-            text += "" if found.external else ": kcluster reassign --status"
+            text += "" if snapshot.external else ": kcluster reassign --status"
             parts.append(styled(typed(text), "dim"))
-    elif found.external and found.brokers:
+    elif snapshot.external and snapshot.brokers:
         parts += [styled(""), styled("There are no topics that this user may describe.", "dim")]
     return Group(*parts)
 
 
-def _controller(found: ClusterSnapshot) -> str:
-    if found.external is None:
-        return f"  coordinator {found.coordinator.state}  up {output.duration(found.up_ms)}"
-    return "" if found.external.controller is None else f"  controller {found.external.controller}"
+def _controller(snapshot: ClusterSnapshot) -> str:
+    if snapshot.external is None:
+        return f"  coordinator {snapshot.coordinator.state}  up {output.duration(snapshot.up_ms)}"
+    return (
+        ""
+        if snapshot.external.controller is None
+        else f"  controller {snapshot.external.controller}"
+    )
 
 
 def _fault(fault: ActiveFault, now_ms: int) -> str:
@@ -223,28 +231,31 @@ def _fault(fault: ActiveFault, now_ms: int) -> str:
     return f"{fault.number}: {fault.text}; ends in {output.duration(left_ms)}"
 
 
-def _brokers(found: ClusterSnapshot, *, is_wide: bool) -> Any:
+def _brokers(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     columns = ["ID", "STATE", "PID", "ADDRESS", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS",
                "MAX LAG"]  # fmt: skip
     rows: list[list[Any]] = [
-        ["coord", found.coordinator.state, found.coordinator.pid, None,
-         output.size(found.coordinator.rss) if found.coordinator.pid else None,
+        ["coord", snapshot.coordinator.state, snapshot.coordinator.pid, None,
+         output.size(snapshot.coordinator.rss) if snapshot.coordinator.pid else None,
          None, None, None, None, None]
     ]  # fmt: skip
-    for broker in found.brokers:
+    for broker in snapshot.brokers:
         rows.append(
             [broker.id, _state(broker), broker.pid, address_text(broker.host, broker.port),
              output.size(broker.rss) if broker.pid else None, broker.leads, broker.replicas,
              output.size(broker.size), broker.segments, broker.max_lag]
         )  # fmt: skip
-    if any(broker.rack for broker in found.brokers):
+    if any(broker.rack for broker in snapshot.brokers):
         columns.append("RACK")
         rows[0].append(None)
-        for row, broker in zip(rows[1:], found.brokers, strict=True):
+        for row, broker in zip(rows[1:], snapshot.brokers, strict=True):
             row.append(broker.rack)
     if is_wide:
         columns += ["STARTS", "LAST END", "DATA"]
-        processes: list[CoordinatorStatus | BrokerStatus] = [found.coordinator, *found.brokers]
+        processes: list[CoordinatorStatus | BrokerStatus] = [
+            snapshot.coordinator,
+            *snapshot.brokers,
+        ]
         for row, process in zip(rows, processes, strict=True):
             row += [process.starts, process.last_end, process.data_dir]
     return output.make_table(
@@ -253,7 +264,7 @@ def _brokers(found: ClusterSnapshot, *, is_wide: bool) -> Any:
     )  # fmt: skip
 
 
-def _external_brokers(found: ClusterSnapshot, silent: Container[int], *, is_wide: bool) -> Any:
+def _external_brokers(snapshot: ClusterSnapshot, silent: Container[int], *, is_wide: bool) -> Any:
     columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
                "DISK USED", "DISK FREE"]  # fmt: skip
     rows = [
@@ -261,7 +272,7 @@ def _external_brokers(found: ClusterSnapshot, silent: Container[int], *, is_wide
          address_text(each.host, each.port) if each.host else None, each.leads, each.replicas,
          _size(each.size), each.max_lag, each.rack,
          *((_size(each.disk_used), _size(each.disk_free)) if is_wide else (None, None))]
-        for each in found.brokers
+        for each in snapshot.brokers
     ]  # fmt: skip
     numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
     return _known_columns(columns, rows, numbers)
@@ -283,17 +294,17 @@ def _state(broker: BrokerStatus) -> str:
     return "fenced" if broker.state == "running" and broker.is_fenced else broker.state
 
 
-def _partitions(found: ClusterSnapshot, *, is_wide: bool) -> Any:
+def _partitions(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     """A table with a row for each partition and a column for each broker.
 
     A cell shows the role, segments, size and lag of the broker's replica.
     """
     columns = ["PARTITION", "LEADER", "EPOCH", "ISR", "HIGH WATERMARK"]
-    columns += [f"BROKER {broker.id}" for broker in found.brokers]
-    cell = _replica if found.external is None else _external_replica
-    has_isr = found.external is None or "ISR" not in found.external.unknown
+    columns += [f"BROKER {broker.id}" for broker in snapshot.brokers]
+    cell = _replica if snapshot.external is None else _external_replica
+    has_isr = snapshot.external is None or "ISR" not in snapshot.external.unknown
     rows = []
-    for partition in found.partitions:
+    for partition in snapshot.partitions:
         leader = next((r for r in partition.replicas if r.role == "leader"), None)
         replicas = {replica.broker: replica for replica in partition.replicas}
         row: list[Any] = [
@@ -303,13 +314,13 @@ def _partitions(found: ClusterSnapshot, *, is_wide: bool) -> Any:
             partition.isr if has_isr else None,
             leader.high_watermark if leader else None,
         ]
-        for broker in found.brokers:
+        for broker in snapshot.brokers:
             replica = replicas.get(broker.id)
             text = "" if replica is None else cell(replica, is_wide=is_wide)
             row.append(_change_mark(broker.id, partition) + text)
         rows.append(row)
     numbers = ["LEADER", "EPOCH", "HIGH WATERMARK"]
-    if found.external is None:
+    if snapshot.external is None:
         return output.make_table(columns, rows, numbers=numbers)
     return _known_columns(columns, rows, numbers)
 

@@ -54,7 +54,7 @@ BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove
 Words = list[str]
 
 
-class Meant(NamedTuple):
+class Candidate(NamedTuple):
     """A command line that the user may have meant."""
 
     name: Words
@@ -65,7 +65,7 @@ class Meant(NamedTuple):
     """The options, with all that follows them."""
 
 
-class Found(NamedTuple):
+class CommandMatch(NamedTuple):
     """The command or group that the first words of a command line name."""
 
     command: Any
@@ -84,11 +84,11 @@ class Commands(NamedTuple):
     root: Any
     """The click group of all commands."""
 
-    def find(self, words: Words) -> Found:
-        found = Found(self.root, [], words)
+    def find(self, words: Words) -> CommandMatch:
+        found = CommandMatch(self.root, [], words)
         while found.is_group and found.rest and found.rest[0] in found.command.commands:
             word, *rest = found.rest
-            found = Found(found.command.commands[word], [*found.name, word], rest)
+            found = CommandMatch(found.command.commands[word], [*found.name, word], rest)
         return found
 
     def accepts(self, words: Words) -> bool:
@@ -104,17 +104,17 @@ class Commands(NamedTuple):
         needed = NEEDED.get(" ".join(name))
         return needed is None or any(given[name] for name in needed)
 
-    def suggested(self, meant: Sequence[Meant]) -> Words:
+    def suggested(self, candidates: Sequence[Candidate]) -> Words:
         """The first command line that is valid, if need be with other names of its options or with
         an example. Without one, the help of the first command."""
-        for name, rest, tail in meant:
+        for name, rest, tail in candidates:
             own = renamed(tail, self.find(name).command)
             example = EXAMPLES.get(" ".join(name), "").split()
             for options in (tail, own, [*own, *example]):
                 is_named = rest or options or " ".join(name) not in DELETING
                 if is_named and self.accepts([*name, *rest, *options]):
                     return [*name, *rest, *options]
-        name, rest, tail = meant[0]
+        name, rest, tail = candidates[0]
         is_help = not {"-h", "--help"}.isdisjoint(tail)
         if " ".join(name) not in DELETING and not is_help and self.accepts([*name, *rest]):
             return [*name, *rest]
@@ -130,15 +130,15 @@ def unknown_command(arguments: Sequence[str]) -> UsageError:
     if typed and typed[0].lower() in DELETE and _are_clusters(typed[1:]):
         why = "topic delete, group delete and purge each delete another kind of thing"
         return _refusal(f"there is no command {typed[0]!r}", why, ["--help"])
-    meant = list(_meant(typed, [*rest[end:], *leading], known))
-    line = known.suggested(meant) if meant else ["--help"]
+    candidates = list(_candidates(typed, [*rest[end:], *leading], known))
+    line = known.suggested(candidates) if candidates else ["--help"]
     found = known.find(typed)
     if leading and not (found.rest and found.is_group):
         what = f"option {leading[0]} stands before the command"
         return _refusal(what, "options of a command follow its name", line)
     if found.name:
         why = f"there are {', '.join(found.command.commands)}"
-    elif meant:
+    elif candidates:
         why = f"it is called {' '.join(known.find(line).name)!r} here"
     else:
         why = "kcluster --help lists all commands"
@@ -164,11 +164,11 @@ def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
     return leading, rest
 
 
-def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
+def _candidates(typed: Words, tail: Words, known: Commands) -> Iterator[Candidate]:
     """What the user may have meant, the most probable first. `typed` has the words before the first
     option, `tail` the others."""
     if typed[:1] == ["help"]:
-        yield Meant(typed[1:], [], ["--help"])
+        yield Candidate(typed[1:], [], ["--help"])
         return
     typed = _reordered(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
     script = _script(typed, tail)
@@ -177,12 +177,12 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
         return
     command, group, below = found = known.find(typed)
     if group and not (below and found.is_group):
-        yield Meant(group, below, tail)
+        yield Candidate(group, below, tail)
         return
     if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
         # With several words, one may be the kind of thing, as in `delete offsets billing`.
         name = ["remove-broker"] if _are_brokers(typed[1:]) else ["topic", "delete"]
-        yield Meant(name, typed[1:], tail if len(typed) == 2 else ["--help"])
+        yield Candidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
         return
     for count in range(min(WORDS_MAX, len(typed)), 0, -1):
         target = WORDS.get(" ".join(typed[:count]).lower())
@@ -190,22 +190,22 @@ def _meant(typed: Words, tail: Words, known: Commands) -> Iterator[Meant]:
             continue
         rest = typed[count:]
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
-            yield from _meant([*target.split()[:-1], *rest], tail, known)
+            yield from _candidates([*target.split()[:-1], *rest], tail, known)
             return
         if _are_brokers(rest):
             target = BROKER_COMMANDS.get(target, target)
-        yield Meant(target.split(), rest, tail)
+        yield Candidate(target.split(), rest, tail)
         if count == 1 and target not in DELETING:  # `describe orders`
             for kind in ("topic", "group"):
-                yield Meant([kind, _own_verb(typed[0], known.root.commands[kind])], rest, tail)
+                yield Candidate([kind, _own_verb(typed[0], known.root.commands[kind])], rest, tail)
         return
     word = _own_verb(below[0].lower(), command) if below else ""
     if similar := _similar(word, command.commands):
         # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
         is_unsafe = similar != word and " ".join([*group, similar]) in DELETING
-        yield Meant([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
+        yield Candidate([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
     elif group:
-        yield Meant([*group, "describe"], below, tail)
+        yield Candidate([*group, "describe"], below, tail)
 
 
 def _reordered(typed: Words) -> Words:
@@ -239,7 +239,7 @@ def _are_brokers(words: Words) -> bool:
 
 
 def _similar(word: str, names: Collection[str]) -> str | None:
-    """The one of the names that is `word`, or has a similar spelling."""
+    """Return the name that is `word` or has a similar spelling, or None."""
     if word in names:
         return word
     first, _, _ = word.partition("-")
@@ -248,7 +248,7 @@ def _similar(word: str, names: Collection[str]) -> str | None:
     return near[0] if near and len(word) > 2 else None
 
 
-def _script(typed: Words, tail: Words) -> Meant | None:
+def _script(typed: Words, tail: Words) -> Candidate | None:
     """The equivalent of a command line for one of Kafka's scripts, such as `kafka-topics.sh`."""
     if not typed:
         return None
@@ -273,7 +273,7 @@ def _positions(name: Words) -> tuple[str, ...]:
     return POSITIONS.get(name[0], ()) if name and name[-1] != "ls" else ()
 
 
-def _with_arguments(name: Words, tail: Words) -> Meant:
+def _with_arguments(name: Words, tail: Words) -> Candidate:
     """The command line in which the values of options such as `--topic` have become arguments."""
     positions = _positions(name)
     rest: Words = []
@@ -285,7 +285,7 @@ def _with_arguments(name: Words, tail: Words) -> Meant:
             rest += [value] if equals else itertools.islice(words, 1)
         else:
             others.append(word)
-    return Meant(name, rest, others)
+    return Candidate(name, rest, others)
 
 
 def extra_argument(arguments: Sequence[str]) -> UsageError | None:
@@ -298,7 +298,7 @@ def extra_argument(arguments: Sequence[str]) -> UsageError | None:
     what = f"{' '.join(name)} takes no argument"
     other = BROKER_COMMANDS.get(name[0])
     if other is not None and _are_brokers(rest[:1]):
-        line = known.suggested([Meant([other], rest[:1], rest[1:])])
+        line = known.suggested([Candidate([other], rest[:1], rest[1:])])
         return _refusal(what, f"the command for a broker is called {other!r}", line)
     if {"-c", "--cluster"}.isdisjoint(rest):
         for at, word in enumerate(rest):
@@ -316,7 +316,9 @@ def unknown_option(option: str, arguments: Sequence[str], context: Any) -> Usage
     command = context.command
     if option in LOGIN:
         why = "this command uses connections of the cluster's owner, who needs no login"
-        return _refusal(f"there is no option {option!r}", why, _without_login(arguments, command))
+        return _refusal(
+            f"there is no option {option!r}", why, _without_authentication(arguments, command)
+        )
     known = Commands(registry.commands())
     _, name, rest = known.find(list(arguments))
     if option in _positions(name):
@@ -350,8 +352,9 @@ def _confirmed(name: Words, rest: Words, context: Any) -> Words:
     return [*name, "--confirm", given.get("name", given["cluster"]), *rest]
 
 
-def _without_login(words: Sequence[str], command: Any) -> Words:
-    """Leave out the options for a login that the command does not have, with their values."""
+def _without_authentication(words: Sequence[str], command: Any) -> Words:
+    """Leave out the options for authentication that the command does not have, with their
+    values."""
     left_out = {*LOGIN} - {flag for param in command.params for flag in param.opts}
     with_value = left_out - {"--tls"}
     return [

@@ -70,7 +70,7 @@ class Table:
             yield Segment(text, styles.get(style))
 
     def of_rich(self) -> RichTable:
-        """The same table, drawn by rich."""
+        """Return this table as a table of Rich."""
         from rich.table import Table as RichTable
         from rich.text import Text
 

@@ -125,7 +125,7 @@ def top(
 
 
 def no_screen_because() -> str:
-    """Why the screen cannot open here; "" when it can."""
+    """Why the TUI cannot open here; "" when it can."""
     if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
         return "standard input, output or error is not a terminal"
     if os.environ.get("TERM", "dumb") == "dumb":
@@ -144,8 +144,8 @@ def show(
     has_mouse: bool = True,
     first: str = "Overview",
 ) -> None:
-    """Show the screen until the user leaves it, then stop the cluster if the user chose that.
-    `first` is the name of the page that is shown first. With `external`, the screen shows that
+    """Show the TUI until the user leaves it, then stop the cluster if the user chose that.
+    `first` is the name of the page that is shown first. With `external`, the TUI shows that
     cluster, and `cluster` is only its title. With `registry`, it decodes keys and values."""
     for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
@@ -182,7 +182,7 @@ def show(
 
 
 def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -> None:
-    """Do what the user chose on leaving the screen, and say whether the cluster still runs."""
+    """Do what the user chose on leaving the TUI, and say whether the cluster still runs."""
     from kcluster.tui.app import STOP_CLUSTER
 
     if app.return_code:

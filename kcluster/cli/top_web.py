@@ -1,4 +1,4 @@
-"""`kcluster top --web`: check the options, and serve the screen until Ctrl-C."""
+"""`kcluster top --web`: check the options, and serve the TUI until Ctrl-C."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ from kcluster.processes.launch import Launch
 app = typer.Typer()
 
 BROKERS_MAX = 64
-SCREEN = "kcluster.tui.start"
+TUI_MODULE = "kcluster.tui.start"
 
 
 @app.command()
@@ -178,7 +178,7 @@ def up(
         from kcluster.processes.schemas import checked_directory
 
         schemas = checked_directory(schemas) if schema_registry else None
-    has_screen = not (no_tui or detach or output.is_quiet()) and not no_screen_because()
+    has_tui = not (no_tui or detach or output.is_quiet()) and not no_screen_because()
     request = {
         "type": "Up",
         "name": cluster,
@@ -194,7 +194,7 @@ def up(
         "options": options or None,
         "is_ephemeral": ephemeral,
         "is_fresh": fresh,
-        "is_detached": detach or has_screen,
+        "is_detached": detach or has_tui,
         "timeout_ms": milliseconds(timeout),
         "transport": transport,
         "first_id": first_id,
@@ -204,9 +204,9 @@ def up(
         "has_acls": acls,
         "has_registry": schema_registry,
     }
-    starting = _Up(request, topics, has_screen=has_screen, metrics_port=metrics, schemas=schemas)
+    starting = _Up(request, topics, has_tui=has_tui, metrics_port=metrics, schemas=schemas)
     code = starting.run(ahead.take())
-    if has_screen and not code:
+    if has_tui and not code:
         show(cluster, registry=login.registry(cluster, None, None))
     return code
 
@@ -219,7 +219,7 @@ class _Up:
         request: dict[str, Any],
         topics: list[tuple[str, int, int]],
         *,
-        has_screen: bool,
+        has_tui: bool,
         metrics_port: int | None,
         schemas: Path | None,
     ) -> None:
@@ -231,9 +231,9 @@ class _Up:
         self._name: str = request["name"]
         self._topics = topics
         self._schemas = schemas
-        self._has_screen = has_screen
-        """Whether the screen opens next. The cluster then runs in the background, and the user
-        decides on leaving the screen whether to stop it."""
+        self._has_tui = has_tui
+        """Whether the TUI opens next. The cluster then runs in the background, and the user
+        decides on leaving the TUI whether to stop it."""
         self._recovery = RecoveryLine()
         self._interrupts = 0
         self._passed_on = 0
@@ -247,10 +247,10 @@ class _Up:
         self._launch = launch
         with handling((signal.SIGINT, signal.SIGTERM), self._interrupted):
             launch.write(json.dumps(self._request).encode())
-            if self._has_screen:
-                # The screen's code is imported while the brokers start.
+            if self._has_tui:
+                # The TUI's code is imported while the brokers start.
                 threading.Thread(
-                    target=importlib.import_module, args=(SCREEN,), daemon=True
+                    target=importlib.import_module, args=(TUI_MODULE,), daemon=True
                 ).start()
             running = self._follow(launch)
             if running is None:

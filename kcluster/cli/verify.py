@@ -75,8 +75,8 @@ def _target(name: str) -> Cluster:
     from kcluster.supervisor_client.control import BusClient
     from kcluster.supervisor_client.find import connect
 
-    directory, known = recorded_cluster(name)
-    brokers = [broker.id for broker in known.brokers]
+    directory, cluster_file = recorded_cluster(name)
+    brokers = [broker.id for broker in cluster_file.brokers]
     if holder(directory) is not None:
         control, servers = connect(name), BusClient()
         image = read_image(servers, control.states())
@@ -89,14 +89,16 @@ def _target(name: str) -> Cluster:
             reports = ask_broker_reports(servers, control.states())
             return {id: report.replicas for id, report in reports.items()}
 
-        return checking.Cluster(name, directory, brokers, image, replica_states, known.options)
+        return checking.Cluster(
+            name, directory, brokers, image, replica_states, cluster_file.options
+        )
     try:
         image = checking.read_metadata(directory / "coordinator")
     except CorruptLogError as error:
         raise CheckFailed(
             "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
         ) from error  # fmt: skip
-    return checking.Cluster(name, directory, brokers, image, options=known.options)
+    return checking.Cluster(name, directory, brokers, image, options=cluster_file.options)
 
 
 def _show(report: Report) -> None:

@@ -1,4 +1,4 @@
-"""Applies a `ClientSecurity` to the connections of a client: the TLS handshake and the sign-in.
+"""Applies a `ClientSecurity` to the connections of a client: the TLS handshake and authentication.
 
     Access(security).encrypted(socket, host)   the socket with TLS, on which the handshake is due
     Access(security).sign_in()                 the requests with which a connection begins
@@ -31,7 +31,7 @@ from kcluster.errors import (
 from kcluster.model import address_text
 
 FRAME_BYTES_MAX: Final = 1 << 20
-"""Largest answer during a sign-in."""
+"""Largest response during authentication."""
 
 NOT_TLS: Final = "it does not speak TLS at this port"
 
@@ -43,7 +43,7 @@ REASONS: Final = {
     7: UNKNOWN_CA,  # another authority of the same name has issued it
     18: UNKNOWN_CA, 19: UNKNOWN_CA, 20: UNKNOWN_CA, 21: UNKNOWN_CA,
 }  # fmt: skip
-"""By OpenSSL's codes of failed verifications, X509_V_ERR_..."""
+"""The reasons for OpenSSL's codes of failed verifications, X509_V_ERR_..."""
 
 OTHER_HOST: Final = (62, 64)
 """X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH."""
@@ -135,8 +135,8 @@ class Access:
         )
 
     def sign_in(self) -> SignIn | None:
-        """A new sign-in; None if this client has no user. Raises UsageError when the file with its
-        token cannot be read."""
+        """A new SASL exchange; None if this client has no user. Raises UsageError when the file
+        with its token cannot be read."""
         given = self._security
         if not given.signs_in:
             return None
@@ -152,7 +152,7 @@ class Access:
         return SignIn(credentials, secrets.token_urlsafe(24), "kcluster")
 
     def accepts(self, other: OtherMechanism) -> bool:
-        """Whether the next sign-in can use one of the mechanisms that the broker offers."""
+        """Whether the next authentication can use one of the mechanisms that the broker offers."""
         chosen = choose(other.offered, is_encrypted=self.is_encrypted)
         if self._security.mechanism or chosen in ("", other.wanted):
             return False
@@ -290,7 +290,7 @@ def open_socket(
 def secured(
     opened: socket.socket, host: str, access: Access, sign_in: SignIn | None
 ) -> socket.socket:
-    """Do the TLS handshake and this sign-in on a blocking socket, which an error closes."""
+    """Do the TLS handshake and this authentication on a blocking socket, which an error closes."""
     try:
         if access.is_encrypted:
             opened = encrypted = access.encrypted(opened, host)

@@ -28,7 +28,7 @@ Where = str | Sequence[str] | Transport
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The cluster to which a client connects, and how it signs in there."""
+    """The cluster to which a client connects, and how it authenticates there."""
 
     where: Where | None = None
     cluster: str | None = None
@@ -45,7 +45,7 @@ class Target:
         return self._open(over_tcp)
 
     def begin(self) -> Transport:
-        """Do the same for an event loop: return before a TCP connection is open."""
+        """Connect for an event loop: this returns before a TCP connection is open."""
         return self._open(_begin_tcp)
 
     def _open(self, open_tcp: Callable[[str, ClientSecurity | None], TcpTransport]) -> Transport:

@@ -55,7 +55,7 @@ class ConsumerCalls(Runner):
     _looped: Sequence[ConsumerRecord] = ()
     """The records of the last `poll` of a loop over this consumer."""
     _rest: Iterable[ConsumerRecord] = ()
-    """Those of them that the loop has not yielded yet."""
+    """The records of `_looped` that the loop has not yielded yet."""
 
     @checked
     def __init__(
@@ -513,7 +513,7 @@ class ConsumerCalls(Runner):
     def _waiting_leave(self) -> Waiting[None]:
         """Commit the offsets of processed records and leave the group.
 
-        Returns when the coordinator has confirmed it, or after `leave_ms` without an answer."""
+        Returns when the coordinator has confirmed it, or after `leave_ms` without a response."""
         group = self._core.group
         if group is None:
             return

@@ -73,7 +73,7 @@ class BlockingRunner(Runner):
         self._is_closed = False
         self._was_forked = False
         self._is_usable = True
-        """It is neither closed nor a copy."""
+        """Whether this client is neither closed nor a copy in a forked process."""
 
     # --- threads that are in a method
 

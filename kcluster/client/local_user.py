@@ -1,4 +1,4 @@
-"""Signs in to a cluster of this machine, whose directory has what its users need for that."""
+"""Authenticates to a cluster of this machine, whose directory has what its users need for that."""
 
 from __future__ import annotations
 

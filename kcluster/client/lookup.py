@@ -44,7 +44,7 @@ class Lookups:
     def start(self, key: int, host: str, port: int) -> None:
         """Begin to look up a name. `take` returns the result together with `key`."""
 
-        def look() -> None:
+        def resolve() -> None:
             try:
                 addresses = _addresses(host, port)
             except (OSError, UnicodeError):  # UnicodeError: a part of the name is empty or too long
@@ -53,7 +53,7 @@ class Lookups:
             self._found.append((key, addresses))
             self._wakeup.wake()
 
-        threading.Thread(target=look, name=f"look up {host}", daemon=True).start()
+        threading.Thread(target=resolve, name=f"look up {host}", daemon=True).start()
 
     def take(self) -> list[tuple[int, list[SocketAddress]]]:
         """(key, addresses) of each lookup that has ended; no addresses when it failed."""

@@ -24,7 +24,7 @@ from kcluster.limits import LIMITS
 from kcluster.supervisor_client.control import ClientContext, SupervisorStopped
 from kcluster.wire import bus
 
-LOOK_AGAIN_MS = 50
+REFRESH_MS = 50
 """The shortest time between two requests for the states of the brokers."""
 
 HEAD_BYTES = 4
@@ -55,22 +55,22 @@ class BusTransport:
         self._on_close = on_close
         self._context = ClientContext()
         self._poller = zmq.Poller()
-        self._known: dict[int, bus.ProcessState] = {}
+        self._endpoints: dict[int, bus.ProcessState] = {}
         self._states: dict[int, str] = {}
         """The last known state of each broker: running, paused, killed and so on."""
         self._open: dict[int, _Connection] = {}
         self._by_socket: dict[zmq.Socket[bytes], _Connection] = {}
         self._lost: list[Arrived | Lost] = []
-        self._looked_at = 0.0
+        self._refreshed_s = 0.0
         self._wakeup = Wakeup()
         self._poller.register(self._wakeup.fileno(), zmq.POLLIN)
         self._descriptors: selectors.BaseSelector | None = None
         """The descriptors of all sockets, once `fileno` has been called."""
-        self._look()
+        self._refresh_states()
 
     def brokers(self) -> list[int]:
         # A paused broker does not answer, so it is asked last.
-        return sorted(self._known, key=lambda each: (self._states[each] != "running", each))
+        return sorted(self._endpoints, key=lambda each: (self._states[each] != "running", each))
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
         """Does nothing, because the supervisor provides the addresses."""
@@ -94,7 +94,7 @@ class BusTransport:
 
     def state_of(self, broker_id: int) -> str:
         """The state of a broker that is not running, in one word; "" for a running one."""
-        self._look()
+        self._refresh_states()
         state = self._states.get(broker_of_connection(broker_id), "")
         return "" if state == "running" else state
 
@@ -158,30 +158,30 @@ class BusTransport:
 
     # --- processes and their endpoints
 
-    def _look(self) -> None:
+    def _refresh_states(self) -> None:
         now = clock.monotonic()
-        if now - self._looked_at < LOOK_AGAIN_MS / 1000:
+        if now - self._refreshed_s < REFRESH_MS / 1000:
             return
         try:
             processes = self._processes()
         except SupervisorStopped:
-            if not self._looked_at:
+            if not self._refreshed_s:
                 raise
             # The whole cluster may be paused, supervisor included. Keep the last known states.
             return
         self._states = {process.id: process.state for process in processes}
-        self._known = {
+        self._endpoints = {
             process.id: process
             for process in processes
             if process.id >= 0 and process.endpoint and process.state in ("running", "paused")
         }
-        self._looked_at = clock.monotonic()
+        self._refreshed_s = clock.monotonic()
 
     def _connect(self, broker_id: int) -> _Connection | None:
-        process = self._known.get(broker_of_connection(broker_id))
+        process = self._endpoints.get(broker_of_connection(broker_id))
         if process is None:
-            self._look()
-            process = self._known.get(broker_of_connection(broker_id))
+            self._refresh_states()
+            process = self._endpoints.get(broker_of_connection(broker_id))
             if process is None:
                 return None
         socket = self._context.socket(zmq.DEALER)
@@ -202,7 +202,7 @@ class BusTransport:
     def _hang_up(self, connection: _Connection) -> None:
         """Close the sockets to this incarnation, and forget its endpoint: the broker's next
         incarnation has another one."""
-        self._known.pop(connection.process.id, None)
+        self._endpoints.pop(connection.process.id, None)
         self._open.pop(connection.id, None)
         for each in (connection.socket, connection.monitor):
             self._by_socket.pop(each, None)
@@ -210,7 +210,7 @@ class BusTransport:
             if self._descriptors is not None:
                 with contextlib.suppress(KeyError, ValueError, OSError):
                     self._descriptors.unregister(_descriptor(each))
-        # After minutes without a look, the monitor of a broker that has ended is full of attempts
+        # After minutes without a poll, the monitor of a broker that has ended is full of attempts
         # to connect. ZeroMQ's thread then waits for room, and `disable_monitor` waits for it.
         with contextlib.suppress(zmq.Again):
             while True:

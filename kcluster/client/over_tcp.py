@@ -7,7 +7,7 @@ answers the requests of a connection in their order.
 Only `wait` and `reach` block. Names are looked up, connections opened and requests sent during
 `wait`. An event loop can watch `fileno` instead, and call `wait(0)` when it is readable.
 
-`secure_tcp` has the subclass for connections with TLS or a sign-in.
+`secure_tcp` has the subclass for connections with TLS or authentication.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class TcpTransport:
         self._wakeup = Wakeup()
         self._selector.register(self._wakeup, selectors.EVENT_READ)
         self._lookups = Lookups(self._wakeup)
-        self._looking: dict[int, deque[memoryview]] = {}
+        self._resolving: dict[int, deque[memoryview]] = {}
         """Unsent requests to brokers whose names are being looked up, by broker id."""
         self._why: dict[int, str] = {}
         """Why the last connection to a broker was lost, by broker id."""
@@ -148,35 +148,35 @@ class TcpTransport:
             now = clock.monotonic()
             # Other threads may have kept this one from running for the whole time, so it looks at
             # the sockets once more when the time is over.
-            is_over = now >= (names_until if self._looking else deadline)
+            is_over = now >= (names_until if self._resolving else deadline)
             if now >= deadline and not (is_over or has_warned):
                 has_warned = True
-                names = ", ".join(self._addresses[each][0] for each in self._looking)
+                names = ", ".join(self._addresses[each][0] for each in self._resolving)
                 logging.getLogger(LOGGER).warning(
                     "still waiting: the name server has not answered for %s", names
                 )
-            is_looking = bool(self._looking)
+            is_resolving = bool(self._resolving)
             # If this raises, one address has refused this client, and another has accepted it.
             with contextlib.suppress(AuthenticationFailed):
                 self.wait(0 if is_over else int(timeout_s * 1000 / 4))
-            if is_looking and not self._looking:
+            if is_resolving and not self._resolving:
                 deadline = clock.monotonic() + timeout_s
         self._lost = []
         return self.is_connected
 
     def why_lost(self, broker_id: int) -> str:
         broker_id = broker_of_connection(broker_id)
-        if any(broker_of_connection(each) == broker_id for each in self._looking):
+        if any(broker_of_connection(each) == broker_id for each in self._resolving):
             return f"the name server has not answered for {self._addresses[broker_id][0]}"
         return self._why.get(broker_id, "")
 
     def send(self, broker_id: int, frame: bytes | memoryview) -> bool:
         connection = self._open.get(broker_id)
         if connection is None:
-            if broker_id not in self._looking and not self._connect(broker_id):
+            if broker_id not in self._resolving and not self._connect(broker_id):
                 return False
-            if broker_id in self._looking:
-                self._looking[broker_id].append(memoryview(frame))
+            if broker_id in self._resolving:
+                self._resolving[broker_id].append(memoryview(frame))
                 return True
             connection = self._open[broker_id]
         if connection.unsent or connection.connecting_until is not None:
@@ -187,7 +187,7 @@ class TcpTransport:
         except BlockingIOError:
             sent = 0
         except OSError as error:
-            self._note(broker_id, error.errno or 0)
+            self._note_loss(broker_id, error.errno or 0)
             self._hang_up(connection)
             return False
         if sent < len(frame):
@@ -196,7 +196,7 @@ class TcpTransport:
         return True
 
     def hang_up(self, broker_id: int) -> None:
-        self._looking.pop(broker_id, None)
+        self._resolving.pop(broker_id, None)
         connection = self._open.get(broker_id)
         if connection is not None:
             self._hang_up(connection)
@@ -211,7 +211,7 @@ class TcpTransport:
             connection: Connection | None = key.data
             if connection is None:
                 self._wakeup.clear()
-                self._found()
+                self._connect_resolved()
                 continue
             if mask & selectors.EVENT_WRITE:
                 self._write(connection)
@@ -258,19 +258,19 @@ class TcpTransport:
             return False
         found = self._lookups.at_once(*address)
         if found is None:
-            self._looking[broker_id] = deque()
+            self._resolving[broker_id] = deque()
             self._lookups.start(broker_id, *address)
             return True
-        return self._try(broker_id, found, deque())
+        return self._try_addresses(broker_id, found, deque())
 
-    def _found(self) -> None:
+    def _connect_resolved(self) -> None:
         """Connect to the brokers whose names have been looked up."""
         for broker_id, found in self._lookups.take():
-            unsent = self._looking.pop(broker_id, None)
-            if unsent is not None and not self._try(broker_id, found, unsent):
+            unsent = self._resolving.pop(broker_id, None)
+            if unsent is not None and not self._try_addresses(broker_id, found, unsent):
                 self._report_failed(broker_id)
 
-    def _note(self, broker_id: int, number: int) -> None:
+    def _note_loss(self, broker_id: int, number: int) -> None:
         """Remember why a broker was lost. `number` is an errno, or 0 when it closed the
         connection."""
         host, port = self._addresses[broker_of_connection(broker_id)]
@@ -286,7 +286,7 @@ class TcpTransport:
                 why = f"{at}: {os.strerror(number)}"
         self._why[broker_of_connection(broker_id)] = why
 
-    def _try(
+    def _try_addresses(
         self, broker_id: int, addresses: list[SocketAddress], unsent: deque[memoryview]
     ) -> bool:
         """Begin to connect to the first of these addresses that does not refuse at once. `unsent`
@@ -307,7 +307,7 @@ class TcpTransport:
                 self._connecting += 1
                 self._selector.register(opened, selectors.EVENT_WRITE, connection)
                 return True
-            self._note(broker_id, refusal)
+            self._note_loss(broker_id, refusal)
             opened.close()
         return False
 
@@ -316,8 +316,10 @@ class TcpTransport:
         lost."""
         unsent = connection.unsent
         self._hang_up(connection)
-        self._note(connection.broker_id, number)
-        if not connection.others or not self._try(connection.broker_id, connection.others, unsent):
+        self._note_loss(connection.broker_id, number)
+        if not connection.others or not self._try_addresses(
+            connection.broker_id, connection.others, unsent
+        ):
             self._report_failed(connection.broker_id)
 
     def _report_failed(self, broker_id: int) -> None:
@@ -337,7 +339,7 @@ class TcpTransport:
             connection.socket.close()
 
     def _break(self, connection: Connection) -> None:
-        self._note(connection.broker_id, 0)
+        self._note_loss(connection.broker_id, 0)
         if not self._is_served:
             self._suspect(connection)
         if connection.connecting_until is not None:
@@ -347,7 +349,7 @@ class TcpTransport:
 
     def _suspect(self, connection: Connection) -> None:
         """The connection has ended before any broker was of use. Find out whether it expects TLS or
-        a sign-in."""
+        authentication."""
         broker_id = broker_of_connection(connection.broker_id)
         address = self._addresses[broker_id]
         self._refusals += 1
@@ -358,7 +360,7 @@ class TcpTransport:
 
                 probe(address, lambda: self._speaks_tls(address))
             return
-        # Apache Kafka answers ApiVersions before the sign-in, and then expects that.
+        # Apache Kafka answers ApiVersions before authentication, and then expects that.
         self._why[broker_id] += " after ApiVersions: clients may have to sign in"
         if self._refusals >= REFUSALS_MAX:
             self.failure = AuthenticationFailed(
@@ -371,7 +373,7 @@ class TcpTransport:
             )
 
     def _speaks_tls(self, address: Address) -> None:
-        """Called in another thread."""
+        """Note that this address speaks TLS. The thread of the probe calls this."""
         self.failure = AuthenticationFailed(
             f"{address_text(*address)} speaks TLS",
             "this client does not",

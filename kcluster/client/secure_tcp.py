@@ -1,10 +1,10 @@
-"""Connections over TCP with TLS, a sign-in, or both.
+"""Connections over TCP with TLS, authentication, or both.
 
     accepted --TLS handshake--> encrypted --SaslHandshake, SaslAuthenticate--> requests can be sent
 
 Requests wait until a new connection has taken all these steps. A session can have an end. The next
-request after most of its time then makes the client sign in again on the same connection (KIP-368),
-and waits for that, while responses to earlier requests still arrive.
+request after most of its time then makes the client authenticate again on the same connection
+(KIP-368), and waits for that, while responses to earlier requests still arrive.
 
 When a broker and this client do not accept each other, `wait` raises AuthenticationFailed, as
 Java's client does.
@@ -32,11 +32,11 @@ from kcluster.client_core.sign_in import CORRELATION_BYTES, OtherMechanism, Sign
 from kcluster.errors import RemoteProtocolError, UsageError
 
 SECURE_S: Final = 10.0
-"""How long the TLS handshake and the sign-in of a connection may take together."""
+"""How long the TLS handshake and authentication of a connection may take together."""
 
 SESSION_PART: Final = (0.85, 0.95)
-"""The client signs in again after a part of the session between these two, as Java's does. So not
-all clients do it at the same time."""
+"""The client authenticates again after a part of the session between these two, as Java's does. So
+not all clients do it at the same time."""
 
 
 @dataclass(slots=True)
@@ -46,11 +46,11 @@ class _SecureConnection(Connection):
     wants_to_write: bool = False
     """The handshake goes on when the socket is writable, not when it is readable."""
     sign_in: SignIn | None = None
-    """Set while the client signs in, for the first time or again."""
+    """Set while the client authenticates, for the first time or again."""
     held: deque[memoryview] | None = field(default_factory=deque)
     """Requests that wait for the end of these steps. None when they can be sent."""
     again_s: float | None = None
-    """The monotonic time from which the client signs in again before the next request."""
+    """The monotonic time from which the client authenticates again before the next request."""
 
     def requests(self) -> deque[memoryview]:
         """The requests that were not sent yet, of a connection that is not ready for them."""
@@ -73,7 +73,7 @@ class SecureTcpTransport(TcpTransport):
             return super().send(broker_id, frame)
         if connection.again_s is not None and clock.monotonic() >= connection.again_s:
             connection.again_s, connection.held = None, deque()
-            self._begin_sign_in(connection, is_first=False)
+            self._begin_authentication(connection, is_first=False)
         if connection.held is not None:
             connection.held.append(memoryview(frame))
             return True
@@ -96,7 +96,7 @@ class SecureTcpTransport(TcpTransport):
             connection.socket = self._access.encrypted(connection.socket, host)
             connection.is_shaking_hands = connection.wants_to_write = True
         else:
-            self._begin_sign_in(connection)
+            self._begin_authentication(connection)
 
     def _shake_hands(self, connection: _SecureConnection) -> None:
         try:
@@ -111,17 +111,19 @@ class SecureTcpTransport(TcpTransport):
             self._fail(connection, error)
         else:
             connection.is_shaking_hands = False
-            self._begin_sign_in(connection)
+            self._begin_authentication(connection)
             self._flush(connection)
 
-    def _begin_sign_in(self, connection: _SecureConnection, *, is_first: bool = True) -> None:
+    def _begin_authentication(
+        self, connection: _SecureConnection, *, is_first: bool = True
+    ) -> None:
         try:
             sign_in = self._access.sign_in()
         except UsageError as error:
             self._fail(connection, error)
             return
         if sign_in is None:
-            self._enter(connection)
+            self._release_requests(connection)
             return
         connection.sign_in = sign_in
         first = sign_in.begin() if is_first else sign_in.begin_again()
@@ -129,13 +131,13 @@ class SecureTcpTransport(TcpTransport):
         if not is_first:
             self._watch(connection)
 
-    def _continue_sign_in(self, connection: _SecureConnection, frame: Any) -> None:
+    def _continue_authentication(self, connection: _SecureConnection, frame: Any) -> None:
         assert connection.sign_in is not None
         try:
             request = connection.sign_in.answered(frame)
         except OtherMechanism as other:
             if self._access.accepts(other):
-                self._begin_anew(connection)
+                self._reconnect(connection)
             else:
                 self._fail(connection, other)
         except (Refused, RemoteProtocolError) as error:
@@ -148,10 +150,10 @@ class SecureTcpTransport(TcpTransport):
                     part = random.uniform(*SESSION_PART)
                     lifetime_s = connection.sign_in.lifetime_ms / 1000
                     connection.again_s = clock.monotonic() + lifetime_s * part
-                self._enter(connection)
+                self._release_requests(connection)
             self._flush(connection)
 
-    def _enter(self, connection: _SecureConnection) -> None:
+    def _release_requests(self, connection: _SecureConnection) -> None:
         """Requests can be sent from now on."""
         assert connection.held is not None
         connection.unsent.extend(connection.held)
@@ -159,7 +161,7 @@ class SecureTcpTransport(TcpTransport):
         if connection.connecting_until is not None:
             super()._accepted(connection)
 
-    def _begin_anew(self, connection: _SecureConnection) -> None:
+    def _reconnect(self, connection: _SecureConnection) -> None:
         """Open another connection to the same broker, because it closes this one."""
         broker_id, requests = connection.broker_id, connection.requests()
         self._hang_up(connection)
@@ -250,7 +252,7 @@ class SecureTcpTransport(TcpTransport):
             if isinstance(event, Lost) or event.frame[:4] != CORRELATION_BYTES:
                 events.append(event)
             elif self._is_open(connection):
-                self._continue_sign_in(connection, event.frame)
+                self._continue_authentication(connection, event.frame)
 
     def _is_open(self, connection: Connection) -> bool:
         return self._open.get(connection.broker_id) is connection

@@ -41,7 +41,7 @@ class ClientSecurity:
     """The SASL mechanism. Without it, the client chooses one that the broker offers; it never sends
     a password over a connection that is not encrypted, unless the mechanism is PLAIN."""
     token_file: str = ""
-    """The file with the token for OAUTHBEARER. It is read for each sign-in."""
+    """The file with the token for OAUTHBEARER. It is read for each authentication."""
     token_extensions: tuple[tuple[str, str], ...] = ()
     """Further names and values for OAUTHBEARER, such as ("logicalCluster", "lkc-1")."""
     tls_version: str = ""

@@ -13,22 +13,22 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-PATIENCE_S: Final = 2.0
+TIMEOUT_S: Final = 2.0
 
-ANSWERS: Final = (b"\x15", b"\x16")
-"""The first byte of the answer to a handshake: an alert, or the handshake of the server."""
+TLS_RECORD_TYPES: Final = (b"\x15", b"\x16")
+"""The first byte of the response to a handshake: an alert, or the handshake of the server."""
 
 
 def speaks_tls(address: tuple[str, int]) -> bool:
     """Begin a handshake, and return whether the port answers it."""
-    with contextlib.suppress(OSError), socket.create_connection(address, PATIENCE_S) as opened:
+    with contextlib.suppress(OSError), socket.create_connection(address, TIMEOUT_S) as opened:
         opened.sendall(_client_hello())
-        return opened.recv(1) in ANSWERS
+        return opened.recv(1) in TLS_RECORD_TYPES
     return False
 
 
 def probe(address: tuple[str, int], found: Callable[[], None]) -> None:
-    """Do that in a thread, and call `found` there if the port speaks TLS."""
+    """Call `speaks_tls` in a thread, and call `found` there if the port speaks TLS."""
 
     def ask() -> None:
         if speaks_tls(address):

@@ -3,7 +3,7 @@ time, sends their requests and gives them the responses.
 
     exchange        requests without a response yet, and the leader of each partition: begin here
     negotiation     the version of each request; `needed_versions` finds the lowest possible one
-    sign_in         the first requests on a connection whose client signs in; `mechanisms` has what
+    sign_in         the SASL requests with which a connection begins; `mechanisms` has what
                     they carry, and `credentials` what the client proves with it
     old_names       the released names of arguments that have a new name
     waits           what a client waits for; `explanation` says it to the user

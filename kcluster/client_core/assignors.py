@@ -158,4 +158,4 @@ ASSIGNORS: Final[dict[str, Callable[[Members, Mapping[str, int]], Assignment]]] 
     RANGE: assign_ranges,
     COOPERATIVE_STICKY: assign_sticky,
 }
-"""By the name of the protocol in JoinGroup."""
+"""The assignors, by the name of their protocol in JoinGroup."""

@@ -85,9 +85,9 @@ class ConsumerMembership(Member):
         self.generation = JOINS
         self._assignment: Assignment | None = None
         """The last assignment of the coordinator; None once it has been carried out."""
-        self._says_all = True
+        self._sends_all_fields = True
         """The next heartbeat has all fields, because the coordinator may not know them."""
-        self._says_owned = False
+        self._sends_owned = False
         """The next heartbeat has the owned partitions, because they have changed."""
         self._heartbeat_ms = HEARTBEAT_MS
 
@@ -96,7 +96,7 @@ class ConsumerMembership(Member):
     def subscribe(self, topics: list[str], now_ms: int) -> None:
         """Read these topics from now on. The next heartbeat tells the coordinator of a change."""
         if sorted(topics) != self.topics:
-            self.topics, self._says_all = sorted(topics), True
+            self.topics, self._sends_all_fields = sorted(topics), True
             if self.state is State.STABLE:
                 self._at_ms = now_ms
 
@@ -109,7 +109,7 @@ class ConsumerMembership(Member):
         self.state, self.generation = State.LEAVING, self._leave_epoch
         if self.coordination.is_known and not is_unknown:
             self._send_heartbeat(now_ms)
-        self._be_out(State.AWAY, now_ms)
+        self._end_membership(State.AWAY, now_ms)
 
     def refused(self, code: ErrorCode, now_ms: int) -> None:
         """A commit of this epoch was refused with this error."""
@@ -144,7 +144,7 @@ class ConsumerMembership(Member):
     # --- state changes
 
     def _join(self, now_ms: int) -> None:
-        self.generation, self._assignment, self._says_all = JOINS, None, True
+        self.generation, self._assignment, self._sends_all_fields = JOINS, None, True
         super()._join(now_ms)
 
     def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
@@ -156,7 +156,7 @@ class ConsumerMembership(Member):
             self._begin_to_leave(now_ms)
             return
         self.state = State.STABLE
-        self._says_owned = True
+        self._sends_owned = True
         self._at_ms = now_ms
         self.pump(now_ms)
 
@@ -188,7 +188,7 @@ class ConsumerMembership(Member):
             self._assignment = None
         added = sorted(wanted - self.owned)
         self.owned |= wanted
-        self._says_owned = True
+        self._sends_owned = True
         self._at_ms = now_ms
         if added or (is_whole and not wanted):
             self._owner.assigned(added, now_ms)
@@ -207,9 +207,9 @@ class ConsumerMembership(Member):
         return found, is_whole
 
     def _left(self, now_ms: int) -> None:
-        self._be_out(State.OUT, now_ms)
+        self._end_membership(State.OUT, now_ms)
 
-    def _be_out(self, state: State, now_ms: int) -> None:
+    def _end_membership(self, state: State, now_ms: int) -> None:
         self._enter(state, None)
         self.generation, self._assignment, self._leaves = JOINS, None, False
         self._lose(now_ms)
@@ -218,14 +218,14 @@ class ConsumerMembership(Member):
 
     def _send_heartbeat(self, now_ms: int) -> None:
         self._at_ms = now_ms + self._heartbeat_ms
-        says_all, says_owned = self._says_all, self._says_all or self._says_owned
-        self._says_all = self._says_owned = False
+        says_all, says_owned = self._sends_all_fields, self._sends_all_fields or self._sends_owned
+        self._sends_all_fields = self._sends_owned = False
         is_leaving = self.state is State.LEAVING
         request = self._heartbeat(
             says_all=says_all and not is_leaving, says_owned=says_owned and not is_leaving
         )
         timeout_ms = self.settings.leave_ms if is_leaving else None
-        self._ask(request, HEARTBEAT_VERSION, self._answered, now_ms, timeout_ms)
+        self._ask(request, HEARTBEAT_VERSION, self._on_response, now_ms, timeout_ms)
 
     def _heartbeat(self, *, says_all: bool, says_owned: bool) -> Message:
         settings = self.settings
@@ -255,10 +255,10 @@ class ConsumerMembership(Member):
             for name, indexes in by_topic(partitions).items()
         ]
 
-    def _answered(self, response: ConsumerGroupHeartbeatResponse | None, now_ms: int) -> None:
+    def _on_response(self, response: ConsumerGroupHeartbeatResponse | None, now_ms: int) -> None:
         if response is None:
             # The coordinator is being looked up. Send it a heartbeat with all fields at once.
-            self._says_all = True
+            self._sends_all_fields = True
             self._at_ms = now_ms
             return
         if response.error_code:
@@ -272,7 +272,7 @@ class ConsumerMembership(Member):
         self.generation = response.member_epoch
         if response.heartbeat_interval_ms > 0:
             self._heartbeat_ms = response.heartbeat_interval_ms
-        if self.presence.is_sure and not (self._says_owned or self._says_all):
+        if self.presence.is_sure and not (self._sends_owned or self._sends_all_fields):
             self._at_ms = now_ms + self._pause_ms()
         if response.assignment is not None:
             self._assignment = response.assignment
@@ -290,7 +290,7 @@ class ConsumerMembership(Member):
                 self._join(now_ms)
         elif code in NOT_YET:
             self.coordination.refused(code, now_ms)
-            self._says_all = True
+            self._sends_all_fields = True
             self._at_ms = now_ms + self.exchange.patience.backoff_ms
         else:
             why = message or code.name

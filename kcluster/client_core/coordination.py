@@ -57,7 +57,7 @@ class Coordination:
         """Called with now_ms when the coordinator has been found, or `problem` is set."""
         self._kind = kind
         self._has_fetches = has_fetches
-        self._is_looking = False
+        self._is_finding = False
         self._found_ms = -(1 << 62)
 
     @property
@@ -81,7 +81,7 @@ class Coordination:
         broker = self.broker
         assert broker is not None
 
-        def answered(answer: Any, now_ms: int) -> None:
+        def on_response(answer: Any, now_ms: int) -> None:
             if answer is None:
                 self.lost(broker, now_ms)
             done(answer, now_ms)
@@ -91,7 +91,7 @@ class Coordination:
             request,
             version,
             api_of(request).response,
-            answered,
+            on_response,
             now_ms=now_ms,
             timeout_ms=timeout_ms,
         )
@@ -123,9 +123,9 @@ class Coordination:
 
     def check(self, now_ms: int) -> None:
         """Look up the coordinator even if it is known. `broker` changes if it is another one."""
-        if self._is_looking:
+        if self._is_finding:
             return
-        self._is_looking = True
+        self._is_finding = True
         self.exchange.ask_any(
             # Versions below 4 use `key`, later ones `coordinator_keys` (KIP-699).
             FindCoordinatorRequest(key=self.key, key_type=self._kind, coordinator_keys=[self.key]),
@@ -136,7 +136,7 @@ class Coordination:
         )
 
     def _found(self, response: FindCoordinatorResponse | None, now_ms: int) -> None:
-        self._is_looking = False
+        self._is_finding = False
         answer: Coordinator | FindCoordinatorResponse | None = response
         if response is not None and response.coordinators:
             answer = response.coordinators[0]

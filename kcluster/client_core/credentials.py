@@ -1,5 +1,5 @@
 """Who a client is, and the names of the SASL mechanisms that it knows. `mechanisms` has their
-exchanges, and is imported when a client signs in."""
+exchanges, and is imported when a client authenticates."""
 
 from __future__ import annotations
 

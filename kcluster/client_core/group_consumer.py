@@ -74,7 +74,7 @@ class Revoked:
 
 
 @dataclass(slots=True)
-class _GivingUp:
+class _Revocation:
     partitions: list[TopicPartition]
     until_ms: int
     """The latest time at which the partitions are given up."""
@@ -142,7 +142,7 @@ class GroupConsumerCore:
         """Topics that do not exist, and were reported in `consumer.problems`."""
         self._descriptions = 0
         """`exchange.descriptions` when `_missing` was brought up to date."""
-        self._giving_up: _GivingUp | None = None
+        self._revocation: _Revocation | None = None
         self._poll_by_ms: int | None = None
         """When this member leaves the group, unless the program polls before."""
         exchange.on_metadata = self.pump
@@ -226,8 +226,8 @@ class GroupConsumerCore:
     def revoking(self) -> list[TopicPartition]:
         """Partitions that wait for `revoke_now` before they are given up. See
         `asks_before_revoking`."""
-        giving_up = self._giving_up
-        return [] if giving_up is None or giving_up.has_stopped else list(giving_up.partitions)
+        revocation = self._revocation
+        return [] if revocation is None or revocation.has_stopped else list(revocation.partitions)
 
     def revoke_now(self, now_ms: int, partitions: list[TopicPartition] | None = None) -> None:
         """Give up the partitions in `revoking`, once their offsets are committed, or after
@@ -235,14 +235,14 @@ class GroupConsumerCore:
 
         `partitions`: what `revoking` has returned. If it has changed since, nothing happens: the
         partitions were lost, and the program does not know yet that others are to be revoked."""
-        giving_up = self._giving_up
-        if giving_up is None or giving_up.has_stopped:
+        revocation = self._revocation
+        if revocation is None or revocation.has_stopped:
             return
-        if partitions is None or partitions == giving_up.partitions:
-            giving_up.has_stopped = True
-            giving_up.until_ms = now_ms + REVOKE_MS
-            self._stop_reading(giving_up.partitions)
-            self._go_on_giving_up(now_ms)
+        if partitions is None or partitions == revocation.partitions:
+            revocation.has_stopped = True
+            revocation.until_ms = now_ms + REVOKE_MS
+            self._stop_reading(revocation.partitions)
+            self._continue_revocation(now_ms)
 
     def done(self, taken: Iterable[ConsumerRecord]) -> None:
         """Mark these records, and all before them in their partitions, as processed."""
@@ -285,9 +285,9 @@ class GroupConsumerCore:
             self._poll_by_ms,
         ]
         commit_ms = self.offsets.commit_deadline()
-        if self._giving_up is not None:
-            deadlines.append(self._giving_up.until_ms)
-        if self._giving_up is not None and self._giving_up.has_stopped:
+        if self._revocation is not None:
+            deadlines.append(self._revocation.until_ms)
+        if self._revocation is not None and self._revocation.has_stopped:
             deadlines.append(commit_ms)
         elif commit_ms is not None and self._may_commit():
             deadlines.append(max(commit_ms, self._commit_at_ms))
@@ -301,7 +301,7 @@ class GroupConsumerCore:
         if self._poll_by_ms is not None and now_ms >= self._poll_by_ms:
             self._poll_by_ms = None
             self.membership.go_away(now_ms)
-        self._look_at_topics(now_ms)
+        self._report_missing_topics(now_ms)
         self.membership.pump(now_ms)
         self.offsets.read(now_ms)
         self.consumer.pump(now_ms)
@@ -314,7 +314,7 @@ class GroupConsumerCore:
             self._pass_gaps(self.consumer.assignment)
         if now_ms >= self._commit_at_ms and self._may_commit() and self.offsets.commit(now_ms):
             self._commit_at_ms = now_ms + self._commit_ms
-        self._go_on_giving_up(now_ms)
+        self._continue_revocation(now_ms)
 
     # --- called by the membership
 
@@ -332,13 +332,13 @@ class GroupConsumerCore:
         else:
             self._stop_reading(partitions)
         wait_ms = self.membership.settings.rebalance_ms if asks else REVOKE_MS
-        self._giving_up = _GivingUp(partitions, now_ms + wait_ms, then, not asks)
-        self._go_on_giving_up(now_ms)
+        self._revocation = _Revocation(partitions, now_ms + wait_ms, then, not asks)
+        self._continue_revocation(now_ms)
 
     def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self._stop_reading(partitions)
         self.offsets.forget(partitions)
-        self._giving_up = None
+        self._revocation = None
         self.events.append(Revoked(tuple(partitions), is_lost=True))
 
     # --- steps
@@ -392,22 +392,22 @@ class GroupConsumerCore:
             if self._undone.pop(tp, None) is not None:
                 self.taken_away.add(tp)
 
-    def _go_on_giving_up(self, now_ms: int) -> None:
-        giving_up = self._giving_up
-        if giving_up is None or (not giving_up.has_stopped and now_ms < giving_up.until_ms):
+    def _continue_revocation(self, now_ms: int) -> None:
+        revocation = self._revocation
+        if revocation is None or (not revocation.has_stopped and now_ms < revocation.until_ms):
             return
-        if not self.offsets.is_committed(giving_up.partitions) and now_ms < giving_up.until_ms:
+        if not self.offsets.is_committed(revocation.partitions) and now_ms < revocation.until_ms:
             if self._may_commit():
                 self.offsets.commit(now_ms)
             return
-        self._giving_up = None
-        if not giving_up.has_stopped:
-            self._stop_reading(giving_up.partitions)
-        self.offsets.forget(giving_up.partitions)
-        self.events.append(Revoked(tuple(giving_up.partitions), is_lost=False))
-        giving_up.then(now_ms)
+        self._revocation = None
+        if not revocation.has_stopped:
+            self._stop_reading(revocation.partitions)
+        self.offsets.forget(revocation.partitions)
+        self.events.append(Revoked(tuple(revocation.partitions), is_lost=False))
+        revocation.then(now_ms)
 
-    def _look_at_topics(self, now_ms: int) -> None:
+    def _report_missing_topics(self, now_ms: int) -> None:
         """Report each topic that does not exist, once. The others are read meanwhile, and this one
         as soon as it exists. A topic that has matched a pattern may be deleted."""
         if self._pattern is not None or self._descriptions == self.exchange.descriptions:

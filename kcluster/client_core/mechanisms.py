@@ -63,7 +63,7 @@ def _bearer(credentials: Credentials) -> Tokens:
     text = "".join(f"{name}={value}\1" for name, value in pairs)
     problem = yield f"n,,\1{text}\1".encode()
     if problem:
-        # The server says in JSON what is wrong with the token. Only the answer to this byte has
+        # The server says in JSON what is wrong with the token. Only the response to this byte has
         # the error code (RFC 7628, section 3.2.3).
         yield b"\1"
         raise Refused(_status(problem))

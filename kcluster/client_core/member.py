@@ -279,13 +279,13 @@ class Member(ABC):
         if timeout_ms is None:
             timeout_ms = min(self.settings.session_ms // 3, self.exchange.patience.request_ms)
 
-        def answered(answer: Any, now_ms: int) -> None:
+        def on_response(response: Any, now_ms: int) -> None:
             if self._round == began:
                 self._is_asking = False
-                if answer is not None and not answer.error_code:
+                if response is not None and not response.error_code:
                     self.presence.confirmed(asked_ms)
-                done(answer, now_ms)
+                done(response, now_ms)
 
         self.coordination.ask(
-            request, version, answered, now_ms=now_ms, timeout_ms=timeout_ms, overtakes=overtakes
+            request, version, on_response, now_ms=now_ms, timeout_ms=timeout_ms, overtakes=overtakes
         )

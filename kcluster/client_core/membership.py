@@ -119,7 +119,7 @@ class Membership(Member):
             return
         self._overtakes = self._waits_for_others
         if self.member_id and self.settings.instance_id is None and self.coordination.is_known:
-            self._ask_to_leave("the program has not polled in time", now_ms)
+            self._send_leave("the program has not polled in time", now_ms)
         self.member_id, self.generation = "", NO_GENERATION
         self._lose(now_ms)
         self._enter(State.AWAY, None)
@@ -159,16 +159,16 @@ class Membership(Member):
             self.coordination.find(now_ms)
             return
         if self.state is State.JOINING:
-            self._ask_to_join(now_ms)
+            self._send_join(now_ms)
         elif self.state is State.LEAVING:
             self._at_ms = now_ms + self.exchange.patience.backoff_ms
-            self._ask_to_leave("the consumer is being closed", now_ms)
+            self._send_leave("the consumer is being closed", now_ms)
         elif self.state is State.STABLE and (
             self.topics != self._joined_with or (self.is_leader and self._leader.has_news(now_ms))
         ):
             self._rejoin(now_ms)
         else:
-            self._ask_to_stay(now_ms)
+            self._send_heartbeat(now_ms)
 
     @property
     def _waits_for_others(self) -> bool:
@@ -239,7 +239,7 @@ class Membership(Member):
 
     # --- joining
 
-    def _ask_to_join(self, now_ms: int) -> None:
+    def _send_join(self, now_ms: int) -> None:
         settings = self.settings
         # A member that gives up all partitions before it joins can have either assignor. The group
         # takes the first one that all its members support.
@@ -259,9 +259,9 @@ class Membership(Member):
             protocol_type=PROTOCOL_TYPE,
             protocols=protocols,
         )
-        self._ask_and_wait(request, JOIN_GROUP_VERSION, self._joined, now_ms)
+        self._ask_and_wait(request, JOIN_GROUP_VERSION, self._on_join_response, now_ms)
 
-    def _joined(self, response: JoinGroupResponse | None, now_ms: int) -> None:
+    def _on_join_response(self, response: JoinGroupResponse | None, now_ms: int) -> None:
         if response is None:
             self._enter(State.JOINING, now_ms + self.exchange.patience.backoff_ms)
             return
@@ -300,9 +300,9 @@ class Membership(Member):
             protocol_name=response.protocol_name,
             assignments=assignments,
         )
-        self._ask_and_wait(request, SYNC_GROUP_VERSION, self._synced, now_ms)
+        self._ask_and_wait(request, SYNC_GROUP_VERSION, self._on_sync_response, now_ms)
 
-    def _synced(self, response: SyncGroupResponse | None, now_ms: int) -> None:
+    def _on_sync_response(self, response: SyncGroupResponse | None, now_ms: int) -> None:
         if response is None:
             self._enter(State.JOINING, now_ms + self.exchange.patience.backoff_ms)
             return
@@ -336,7 +336,7 @@ class Membership(Member):
 
     # --- staying, leaving
 
-    def _ask_to_stay(self, now_ms: int) -> None:
+    def _send_heartbeat(self, now_ms: int) -> None:
         self._at_ms = now_ms + self.settings.heartbeat_ms
         request = HeartbeatRequest(
             group_id=self.coordination.key,
@@ -344,9 +344,9 @@ class Membership(Member):
             member_id=self.member_id,
             group_instance_id=self.settings.instance_id,
         )
-        self._ask(request, HEARTBEAT_VERSION, self._stayed, now_ms)
+        self._ask(request, HEARTBEAT_VERSION, self._on_heartbeat_response, now_ms)
 
-    def _stayed(self, response: HeartbeatResponse | None, now_ms: int) -> None:
+    def _on_heartbeat_response(self, response: HeartbeatResponse | None, now_ms: int) -> None:
         if response is None:
             # The coordinator is being looked up. Send a heartbeat as soon as it is found.
             self._at_ms = now_ms
@@ -354,20 +354,20 @@ class Membership(Member):
             self._refused(ErrorCode(response.error_code), now_ms)
             self.pump(now_ms)
 
-    def _ask_to_leave(self, reason: str, now_ms: int) -> None:
+    def _send_leave(self, reason: str, now_ms: int) -> None:
         members = [MemberIdentity(member_id=self.member_id, reason=reason)]
         self._ask(
             LeaveGroupRequest(
                 group_id=self.coordination.key, member_id=self.member_id, members=members
             ),
             LEAVE_GROUP_VERSION,
-            self._leave_answered,
+            self._on_leave_response,
             now_ms,
             timeout_ms=self.settings.leave_ms,
             overtakes=self._overtakes,
         )
 
-    def _leave_answered(self, response: LeaveGroupResponse | None, now_ms: int) -> None:
+    def _on_leave_response(self, response: LeaveGroupResponse | None, now_ms: int) -> None:
         if response is None:
             return
         code = ErrorCode(response.error_code)

@@ -433,13 +433,13 @@ class ProducerCore:
             [state.tp for state in states],
             request,
             PRODUCE_VERSION if self.transactions is None else self.transactions.produce_version,
-            lambda response, now_ms: self._answered(leader, states, response, now_ms),
+            lambda response, now_ms: self._on_response(leader, states, response, now_ms),
             now_ms=now_ms,
             # Longer than the broker's own timeout, so that the broker's answer arrives in time.
             timeout_ms=self.settings.request_ms + 1000,
         )
 
-    def _answered(
+    def _on_response(
         self,
         leader: int,
         states: list[PartitionState],
@@ -470,7 +470,7 @@ class ProducerCore:
             elif code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
                 self._delivered(state, -1)
             elif code in ASK_AGAIN:
-                self._put_off(state, answer, code, now_ms)
+                self._delay_retry(state, answer, code, now_ms)
             elif code == ErrorCode.MESSAGE_TOO_LARGE and state.batches[0].count > 1:
                 self._split(state, now_ms)
             elif code in LOST_TRACK and self.transactions is None and not state.batches[0].is_part:
@@ -482,7 +482,7 @@ class ProducerCore:
                 self._give_up(state, code, message)
         self.pump(now_ms)
 
-    def _put_off(
+    def _delay_retry(
         self, state: PartitionState, answer: PartitionProduceResponse, code: ErrorCode, now_ms: int
     ) -> None:
         """Send the batch again: at once if the response names a new leader, else after a pause."""

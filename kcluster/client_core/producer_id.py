@@ -58,11 +58,11 @@ class IdempotentId:
         self._exchange.ask_any(
             InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0x7FFFFFFF),
             INIT_PRODUCER_ID_VERSION,
-            self._answered,
+            self._on_response,
             now_ms=now_ms,
         )
 
-    def _answered(self, response: InitProducerIdResponse | None, now_ms: int) -> None:
+    def _on_response(self, response: InitProducerIdResponse | None, now_ms: int) -> None:
         self._is_asking = False
         code = ErrorCode.NONE if response is None else ErrorCode(response.error_code)
         if code and code not in RETRIABLE:

@@ -136,7 +136,7 @@ class ShareConsumerCore:
         self._fetching: set[int] = set()
         self._empty: set[int] = set()
         """The brokers whose last response had no records."""
-        self._put_off_until_ms: dict[TopicPartition, int] = {}
+        self._delayed_until_ms: dict[TopicPartition, int] = {}
         self._wakes_at_ms = 0
         self._reported: dict[TopicPartition, ErrorCode] = {}
         self._missing: set[str] = set()
@@ -498,13 +498,13 @@ class ShareConsumerCore:
             topic_id, leader = self.exchange.topics[tp.topic].topic_id, self.exchange.leader(tp)
             if topic_id not in self.membership.topic_ids:
                 continue
-            is_due = now_ms >= self._put_off_until_ms.get(tp, 0)
+            is_due = now_ms >= self._delayed_until_ms.get(tp, 0)
             if leader != NO_LEADER:
                 partitions = led.setdefault(leader, [])
                 if is_due:
                     partitions.append(SharePartition(TopicId(topic_id), tp))
             elif is_due:
-                self._put_off(tp, ErrorCode.LEADER_NOT_AVAILABLE, None, now_ms)
+                self._delay_fetch(tp, ErrorCode.LEADER_NOT_AVAILABLE, None, now_ms)
         return led
 
     def _session(self, broker_id: int) -> ShareSession:
@@ -517,14 +517,16 @@ class ShareConsumerCore:
             )  # fmt: skip
         return session
 
-    def _put_off(self, tp: TopicPartition, code: ErrorCode, why: str | None, now_ms: int) -> None:
+    def _delay_fetch(
+        self, tp: TopicPartition, code: ErrorCode, why: str | None, now_ms: int
+    ) -> None:
         """Fetch a partition again after a pause. An error that may last is reported once."""
         exchange = self.exchange
         until_ms = now_ms + exchange.patience.pause_ms(exchange.waits.note(tp, now_ms, code))
         if until_ms != self._wakes_at_ms:
             self._wakes_at_ms = until_ms
             exchange.later(until_ms, self.pump)  # The owner polls again after this deadline.
-        self._put_off_until_ms[tp] = until_ms
+        self._delayed_until_ms[tp] = until_ms
         exchange.refresh_soon(now_ms)
         if code not in TEMPORARY and self._reported.get(tp) is not code:
             self._reported[tp] = code
@@ -545,14 +547,16 @@ class ShareConsumerCore:
         for partition in partitions:
             tp, data = partition.tp, answers.get(partition)
             if response is None:
-                self._put_off(tp, ErrorCode.NONE, None, now_ms)
+                self._delay_fetch(tp, ErrorCode.NONE, None, now_ms)
             elif response.error_code:
-                self._put_off(tp, ErrorCode(response.error_code), response.error_message, now_ms)
+                self._delay_fetch(
+                    tp, ErrorCode(response.error_code), response.error_message, now_ms
+                )
             elif data is not None and data.error_code:
                 if not self._learns_leader(tp, data):
-                    self._put_off(tp, ErrorCode(data.error_code), data.error_message, now_ms)
+                    self._delay_fetch(tp, ErrorCode(data.error_code), data.error_message, now_ms)
             else:
-                if self._put_off_until_ms.pop(tp, None) is not None:
+                if self._delayed_until_ms.pop(tp, None) is not None:
                     self.exchange.waits.end(tp)
                     self._reported.pop(tp, None)
                 if data is not None and data.acquired_records and not self.is_closing:

@@ -46,9 +46,10 @@ class Outcome(enum.Enum):
 
     CONFIRMED = "confirmed"
     REFUSED = "refused"
-    """It had no effect, for example because the lock had ended."""
+    """The acknowledgement had no effect, for example because the lock had ended."""
     UNKNOWN = "unknown"
-    """It may have been stored or not: there was no response, or the broker could not finish."""
+    """The acknowledgement may be stored or not: no response came, or the broker could not
+    finish."""
 
 
 class Acknowledged(msgspec.Struct, frozen=True):

@@ -1,12 +1,12 @@
-"""Signs in at a broker with SASL: which requests a new connection sends before all others.
+"""Authenticates at a broker with SASL: which requests a new connection sends before all others.
 
     SignIn.begin()          the first request frame
-    SignIn.answered(frame)  the next one, or None when the client is signed in
+    SignIn.answered(frame)  the next one, or None when the client is authenticated
 
 ApiVersions tells which version of SaslAuthenticate the broker has. SaslHandshake names the
 mechanism, and SaslAuthenticate carries its tokens. A session may have an end. Before it, the client
-signs in once more on the same connection (KIP-368), while responses to earlier requests may still
-arrive. It tells them from those of a sign-in by the correlation id.
+authenticates once more on the same connection (KIP-368), while responses to earlier requests may
+still arrive. It tells them from those of authentication by the correlation id.
 
 Sources: KIP-43, KIP-152, KIP-368; org.apache.kafka.common.security.authenticator.
 SaslClientAuthenticator.
@@ -32,7 +32,8 @@ from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHand
 M = TypeVar("M", bound=Message)
 
 CORRELATION: Final = -1
-"""The correlation id of all requests of a sign-in. Those of other requests are not negative."""
+"""The correlation id of all requests of authentication. Those of other requests are not
+negative."""
 CORRELATION_BYTES: Final = CORRELATION.to_bytes(4, "big", signed=True)
 
 _HEAD: Final = struct.Struct(">hhih")
@@ -42,7 +43,7 @@ HANDSHAKE_VERSION: Final = 1
 AUTHENTICATE_VERSION: Final = 1
 """Version 2 only has another encoding."""
 
-NO_SIGN_IN: Final = "nobody can sign in at this port"
+NO_SASL: Final = "nobody can sign in at this port"
 
 
 class OtherMechanism(Refused):
@@ -57,7 +58,7 @@ class OtherMechanism(Refused):
 
 class SignIn:
     def __init__(self, credentials: Credentials, nonce: str, client_id: str) -> None:
-        """`nonce`: random text, for each sign-in another one."""
+        """`nonce`: random text, for each authentication another one."""
         self._credentials = credentials
         self._client_id = client_id.encode()
         self._tokens: Tokens = tokens(credentials, nonce)
@@ -65,13 +66,13 @@ class SignIn:
         """The kind of the last request."""
         self._version = AUTHENTICATE_VERSION
         self.lifetime_ms = 0
-        """The client has to sign in again after this time; 0 if it never has to."""
+        """The client has to authenticate again after this time; 0 if it never has to."""
 
     def begin(self) -> bytes:
         return self._frame(ApiVersionsRequest(), 0)
 
     def begin_again(self) -> bytes:
-        """The first frame on a connection that is signed in already."""
+        """The first frame on a connection that is authenticated already."""
         return self._frame(
             SaslHandshakeRequest(mechanism=self._credentials.mechanism), HANDSHAKE_VERSION
         )
@@ -80,10 +81,10 @@ class SignIn:
         """Take a response, without its length. Raises Refused, OtherMechanism or
         RemoteProtocolError."""
         if self._request is ApiVersionsRequest:
-            answer = _read(ApiVersionsResponse, frame, 0)
-            served = {each.api_key: each.max_version for each in answer.api_keys}
+            versions = _read(ApiVersionsResponse, frame, 0)
+            served = {each.api_key: each.max_version for each in versions.api_keys}
             if SaslAuthenticateRequest.KEY not in served:
-                raise Refused(NO_SIGN_IN)
+                raise Refused(NO_SASL)
             self._version = min(served[SaslAuthenticateRequest.KEY], AUTHENTICATE_VERSION)
             return self.begin_again()
         if self._request is SaslHandshakeRequest:
@@ -93,7 +94,7 @@ class SignIn:
             if chosen.error_code:
                 # A listener without SASL answers ILLEGAL_SASL_STATE.
                 is_without = chosen.error_code == ErrorCode.ILLEGAL_SASL_STATE
-                raise Refused(NO_SIGN_IN if is_without else error_name(chosen.error_code))
+                raise Refused(NO_SASL if is_without else error_name(chosen.error_code))
             return self._authenticate(next(self._tokens))
         reply = _read(SaslAuthenticateResponse, frame, self._version)
         if reply.error_code:

@@ -69,7 +69,7 @@ class TransactionOffsets:
         self.member, self._offsets = member, offsets
 
     def drop(self) -> None:
-        """Forget the offsets, unless they are in a request without an answer."""
+        """Forget the offsets, unless they are in a request without a response."""
         if not self._is_asking:
             self.member = None
 
@@ -97,10 +97,10 @@ class TransactionOffsets:
     ) -> None:
         self._is_asking = True
 
-        def answered(response: TxnOffsetCommitResponse | None, now_ms: int) -> None:
+        def on_response(response: TxnOffsetCommitResponse | None, now_ms: int) -> None:
             self._is_asking = False
             if response is not None:
-                self._answered(coordination, response, now_ms)
+                self._on_response(coordination, response, now_ms)
             self._pump(now_ms)
 
         coordination.ask(
@@ -127,11 +127,11 @@ class TransactionOffsets:
                 ],
             ),
             self.version,
-            answered,
+            on_response,
             now_ms=now_ms,
         )
 
-    def _answered(
+    def _on_response(
         self, coordination: Coordination, response: TxnOffsetCommitResponse, now_ms: int
     ) -> None:
         codes = {

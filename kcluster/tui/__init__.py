@@ -1,4 +1,4 @@
-"""The screen of `kcluster top`, which shows the state of a cluster as it changes.
+"""The TUI of `kcluster top`, which shows the state of a cluster as it changes.
 
 start     draws a `first_picture`, and then imports the application, which takes longer
 app       the application: passes keys and clicks on, and opens pages
@@ -13,7 +13,7 @@ feeds     threads that run commands, and fetch the data of pages and the load; `
 actions   what keys do to the cluster, such as killing a broker; `keys` has the table of keys
 ending    ends the process in time after a signal, or when its terminal is gone
 outbox    writes to the terminal in a thread; the drivers `terminal` and `web.driver` use it
-web/      serves the screen to browsers, with a process for each tab
+web/      serves the TUI to browsers, with a process for each tab
 
 brokers, matrix, event_panel and panels draw the parts of the Overview. history and load_figures
 compute what they show; lines, places, figures, symbols and colours format it. `background` asks the
@@ -21,7 +21,7 @@ terminal whether it is dark or light.
 
 Of consumer groups, `group_watch` has the data, `group_course` computes rates and forecasts,
 `group_why` finds causes, `group_rows` draws, `group_rebalances` has their history, and
-`group_members` has the members that the screen has started.
+`group_members` has the members that the TUI has started.
 
 An external cluster, which is known only through Kafka's requests, has the same pages. They draw
 what its snapshot knows, and offer the keys that `Key.only` allows.

@@ -44,7 +44,8 @@ T = TypeVar("T")
 
 
 class Top(App[str]):
-    """Its return value is LEAVE_RUNNING or STOP_CLUSTER. It is the `Host` of all pages."""
+    """The application, which is the `Host` of all pages. `run` returns LEAVE_RUNNING or
+    STOP_CLUSTER."""
 
     ENABLE_COMMAND_PALETTE = False
     CSS = "Screen { background: ansi_default; overflow: hidden; }"
@@ -81,11 +82,11 @@ class Top(App[str]):
         self._of_bar: dict[type[Page], Page] = {}
         """The pages of the bar that were open. They keep their cursor and filter."""
         self.pages: list[Page] = [self._from_bar(load(first))]
-        """The open pages. The first is one of those in the bar, and the last one is shown."""
+        """The open pages. The first is a page of the bar, and the last one is shown."""
         self.dialog: Dialog | None = None
         self._leave_menu: Dialog | None = None
         self.load_left: LoadFeed | None = None
-        """The load whose report is still to be printed after the user has left the screen."""
+        """The load whose report is still to be printed after the user has left the TUI."""
         self._watch = watch
         self._page_feed: PageFeed | None = None
         self._load_feed: LoadFeed | None = None
@@ -159,7 +160,8 @@ class Top(App[str]):
             self._watch.show(next(filter(None, named), []))
 
     def _is_terminal_behind(self) -> bool:
-        """If it is, the application draws again when the terminal has read everything."""
+        """Whether the terminal has much to read. The application then draws again once it has read
+        all."""
         ending = self.ending
         return ending is not None and ending.outbox.is_behind(lambda: self.do_soon(lambda: None))
 
@@ -255,7 +257,7 @@ class Top(App[str]):
             key = "enter"  # the terminal made this of it, because it was pressed before our start
         dialog = self.dialog
         if dialog is not None and key == "ctrl+c":
-            # Two of them always leave the screen, whatever was open before the first.
+            # Two of them always leave the TUI, whatever was open before the first.
             self.dialog = None
             if dialog is self._leave_menu:
                 self._leave(LEAVE_RUNNING, waits_for_load=False)
@@ -369,7 +371,7 @@ class Top(App[str]):
         self._toggle(Clients, lambda: Clients(self))
 
     def picture(self) -> str:
-        """The screen as an SVG file."""
+        """The TUI as an SVG file."""
         from kcluster.tui.svg import svg  # noqa: PLC0415 - rarely needed
 
         lines = self._frame.draw(self.pages, None, *self._canvas.size)

@@ -1,4 +1,4 @@
-"""Asks the terminal for its background colour, so that the screen can use colours that fit it.
+"""Asks the terminal for its background colour, so that the TUI can use colours that fit it.
 
 The question is OSC 11 of xterm, which not all terminals know. So a second question follows that all
 of them answer: what they are (DA1). When that answer is there, nothing else will come. Between
@@ -14,10 +14,10 @@ import sys
 import termios
 import time
 
-QUESTION = b"\x1b]11;?\x1b\\\x1b[c"
+QUERY = b"\x1b]11;?\x1b\\\x1b[c"
 COLOUR = re.compile(rb"\x1b\]11;rgba?:([0-9a-f]+)/([0-9a-f]+)/([0-9a-f]+)", re.IGNORECASE)
 END = re.compile(rb"\x1b\[\?[0-9;]*c")
-ANSWER_S = 1.0
+RESPONSE_S = 1.0
 """How long to wait. Terminals answer in less than a millisecond, but they may be far away."""
 
 
@@ -26,34 +26,34 @@ class Background:
 
     def __init__(self, terminal: int | None = None) -> None:
         self._terminal = sys.stdin.fileno() if terminal is None else terminal
-        self._is_answered = False
+        self._has_responded = False
 
     def __enter__(self) -> Background:
         self._before = termios.tcgetattr(self._terminal)
         quiet = termios.tcgetattr(self._terminal)
         quiet[3] &= ~(termios.ECHO | termios.ICANON)
         termios.tcsetattr(self._terminal, termios.TCSANOW, quiet)
-        os.write(self._terminal, QUESTION)
+        os.write(self._terminal, QUERY)
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         # What was typed meanwhile is for the application. But a late answer would look like keys.
-        how = termios.TCSADRAIN if self._is_answered else termios.TCSAFLUSH
+        how = termios.TCSADRAIN if self._has_responded else termios.TCSAFLUSH
         termios.tcsetattr(self._terminal, how, self._before)
 
     def colour(self) -> tuple[int, int, int] | None:
         """Red, green and blue between 0 and 255; None when the terminal does not say."""
-        answer, deadline = b"", time.monotonic() + ANSWER_S
-        while not END.search(answer):
+        response, deadline = b"", time.monotonic() + RESPONSE_S
+        while not END.search(response):
             left_s = deadline - time.monotonic()
             if left_s <= 0 or not select.select([self._terminal], [], [], left_s)[0]:
                 break
             more = os.read(self._terminal, 1024)
             if not more:
                 break
-            answer += more
-        self._is_answered = END.search(answer) is not None
-        found = COLOUR.search(answer)
+            response += more
+        self._has_responded = END.search(response) is not None
+        found = COLOUR.search(response)
         if found is None:
             return None
         red, green, blue = (int(part, 16) * 255 // (16 ** len(part) - 1) for part in found.groups())

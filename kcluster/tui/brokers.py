@@ -58,7 +58,7 @@ def one_line(view: View, width: int) -> Places[int]:
 def _seen_state(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
-    """As `state_of`. An external cluster may still list a broker that the screen cannot reach."""
+    """Return `state_of`, or "no answer" for a listed broker that the TUI cannot reach."""
     if status.state == "running" and snapshot.external and id in snapshot.external.silent:
         return symbols.warns, "no answer", "warn"
     return state_of(status, snapshot.at_ms, symbols)

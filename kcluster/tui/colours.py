@@ -1,4 +1,4 @@
-"""The colours of the screen on dark and on light terminals.
+"""The colours of the TUI on dark and on light terminals.
 
 They are from the 240 colours that look the same in every terminal (xterm's cube), because the first
 sixteen do not: bright yellow on white cannot be read. `tests/tui/test_colours.py` holds them to the
@@ -16,7 +16,7 @@ BOLD: Final = frozenset({"focus", "title", "key", "good", "warn", "bad", "leader
 
 class Palette(NamedTuple):
     background: str
-    """Of a picture in a file. On a terminal, its own background stays."""
+    """The background of a picture in a file. A terminal keeps its own background."""
     text: str
     accent: str
     """Labels, keys and the frame with the cursor."""

@@ -2,7 +2,7 @@
 
 Menu     choices; one is chosen by its key, or by the arrows and Enter
 Form     several lines of text
-Prompt   one line of text, in the last line of the screen, such as a filter
+Prompt   one line of text, in the last line of the TUI, such as a filter
 confirm  a menu that asks before something is lost
 """
 

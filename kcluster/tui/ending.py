@@ -118,10 +118,10 @@ class Ending:
         return False
 
     def _prepare(self) -> None:
-        """This runs before the application is asked to end."""
+        """Subclasses act here before the application is asked to end."""
 
     def _restore(self) -> None:
-        """This runs before the process is ended."""
+        """Subclasses restore the terminal here, before the process is ended."""
 
 
 class TuiEnding(Ending):

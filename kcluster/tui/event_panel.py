@@ -25,7 +25,7 @@ FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned"})
 """Further events that share a line, although others of their type do not."""
 
 COMMAND = "command"
-"""The type of events about what this screen did itself."""
+"""The type of events about what this TUI did itself."""
 
 SUBJECT, SUBJECT_NARROW = 21, 14
 """The width of the column for what an event is about. The first fits `__consumer_offsets-11`."""
@@ -38,7 +38,7 @@ STYLES = {
 
 
 def command(seq: int, text: str, broker: int = NO_BROKER, at_ms: int | None = None) -> ClusterEvent:
-    """An event for an action of this screen. `text` is the equivalent command."""
+    """An event for an action of this TUI. `text` is the equivalent command."""
     now_ns = time.time_ns()
     at_ms = now_ns // 1_000_000 if at_ms is None else at_ms
     return ClusterEvent(seq, at_ms, now_ns, -1, 0, COMMAND, "Command", text, broker=broker)

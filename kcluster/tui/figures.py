@@ -1,4 +1,4 @@
-"""Formats numbers, sizes, rates and times for the screen, in as few characters as possible."""
+"""Formats numbers, sizes, rates and times for the TUI, in as few characters as possible."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def rate(bytes_per_s: float | None) -> str:
 
 
 def short_rate(bytes_per_s: float | None) -> str:
-    """The same without "B/s": 1.4M."""
+    """Bytes per second as in `rate`, but without "B/s": 1.4M."""
     if bytes_per_s is None:
         return NONE
     return rate(bytes_per_s).removesuffix("B/s").replace(" ", "")

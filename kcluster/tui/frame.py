@@ -1,4 +1,4 @@
-"""Puts the lines of the screen together: the bar, the health, a page, and the keys."""
+"""Puts the lines of the TUI together: the bar, the health, a page, and the keys."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ BROKERS_FROM = 20
 
 
 class Frame:
-    """Draws the screen, and remembers where its parts are, for clicks."""
+    """Draws the TUI, and remembers where its parts are, for clicks."""
 
     def __init__(self, view: View, bar: Sequence[str]) -> None:
         """`bar` has the names of the pages in the bar."""
@@ -36,7 +36,7 @@ class Frame:
     def draw(
         self, pages: Sequence[Page], dialog: Dialog | None, width: int, height: int
     ) -> list[Line]:
-        """The screen as exactly `height` lines of exactly `width` cells. `pages` are the open ones,
+        """The TUI as exactly `height` lines of exactly `width` cells. `pages` are the open ones,
         the first of them from the bar, and the last one is shown."""
         view = self._view
         self.dialog_at = None
@@ -102,7 +102,7 @@ class Frame:
         return row.add(text, "dim").line(width)
 
     def _lay_over(self, lines: list[Line], over: Sequence[Line], width: int) -> None:
-        """Draws `over` in the middle of the screen, on top of `lines`."""
+        """Draws `over` in the middle of the TUI, on top of `lines`."""
         wide = width_of(plain(over[0]))
         at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(over)) // 2)
         self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(over))

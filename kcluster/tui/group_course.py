@@ -96,7 +96,7 @@ NOBODY_READS: Final = Outlook("never", "never: nothing is read", "bad")
 class Course:
     def __init__(self) -> None:
         self.samples: deque[Sample] = deque()
-        """Those of the last WINDOW_MS, oldest first."""
+        """The samples of the last WINDOW_MS, oldest first."""
         self._cells: deque[tuple[int, int]] = deque(maxlen=CELLS_MAX)
         """(time // CELL_MS, lowest lag)"""
 

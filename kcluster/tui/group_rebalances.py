@@ -1,4 +1,4 @@
-"""Why a group has rebalanced, as `kcluster why group:NAME` says it, for the screen."""
+"""Why a group has rebalanced, as `kcluster why group:NAME` says it, for the TUI."""
 
 from __future__ import annotations
 

@@ -3,9 +3,9 @@
 GroupFeed    asks the coordinators, in the thread of a page
 GroupWatch   has what is known of all groups; the pages share it
 
-The ends of the logs come from the snapshots that the screen receives anyway. So a few requests are
+The ends of the logs come from the snapshots that the TUI receives anyway. So a few requests are
 enough, however many groups and partitions there are. Groups that are not on the screen are asked
-for less often when their answers are large.
+for less often when their responses are large.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ EVERY_S: Final = 1.0
 EXTERNAL_EVERY_S: Final = 2.0
 """The ends of the logs of an external cluster do not arrive more often."""
 SHARE: Final = 0.005
-"""A page uses at most this share of a core to ask for groups: large answers come less often."""
+"""A page uses at most this share of a core to ask for groups: large responses come less often."""
 
 LIST_S_MAX: Final = 5.0
 """Groups are listed again after this time, so that new ones are soon on the screen. The offsets of
@@ -61,7 +61,7 @@ class Found(NamedTuple):
 
 
 class GroupFeed:
-    """Used by one thread."""
+    """Fetches groups and their offsets. Only one thread uses it."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -122,7 +122,7 @@ class WatchedGroup:
     rebalances_since_ms: int | None = None
     """Since when partitions are being assigned anew; None if they are not."""
     topics: set[str] = field(default_factory=set)
-    """Those of `partitions`, for the filter, which looks at all groups."""
+    """The topics of `partitions`. The filter searches them for all groups."""
     in_flight: InFlight = field(default_factory=dict)
     """Known only for a share group that is on the screen, in a cluster of this machine."""
 
@@ -142,7 +142,7 @@ class WatchedGroup:
 
     @property
     def is_shared(self) -> bool:
-        """Whether it is a share group."""
+        """Whether this group is a share group."""
         return self.listing.type == results.SHARE
 
     @property
@@ -161,7 +161,7 @@ class WatchedGroup:
 
     @property
     def partitions(self) -> list[TopicPartition]:
-        """Those with a committed offset or a member, sorted."""
+        """The partitions with a committed offset or a member, sorted."""
         committed = self.course.samples[-1].committed if self.course.samples else {}
         owned = {tp for member in self.members for tp in member.partitions}
         return sorted(committed.keys() | owned)
@@ -176,12 +176,12 @@ class GroupWatch:
         self.partitions: dict[TopicPartition, PartitionStatus] = {}
         """All partitions of the cluster."""
         self.now_ms = 0
-        """Monotonic time of the last answers."""
+        """Monotonic time of the last responses."""
         self.is_known = False
         """Whether the groups have been listed yet."""
         self.looks = 0
         """How many answers were taken over. While it stays the same, pages need not be drawn anew:
-        the screen asks for that several times a second."""
+        the TUI asks for that several times a second."""
         self._worst_first: list[WatchedGroup] | None = None
 
     def take(self, found: Found, snapshot: ClusterSnapshot | None) -> None:

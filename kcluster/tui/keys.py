@@ -1,4 +1,4 @@
-"""The keys of the screen, from which the help page and the last line are made.
+"""The keys of the TUI, from which the help page and the last line are made.
 
 Keys of the application work on every page. Each page adds its own in its file; the ones here are
 used by several pages.
@@ -21,11 +21,11 @@ class Key(NamedTuple):
     shown: str
     """The name of the keys on the help page."""
     brief: str
-    """Its text in the last line; empty for keys that only the help page lists."""
+    """The text of the key in the last line; empty for keys that only the help page lists."""
     text: str
-    """Its text on the help page."""
+    """The text of the key on the help page."""
     breaks: bool = False
-    """Whether it changes the cluster, which --read-only forbids."""
+    """Whether the key changes the cluster, which --read-only forbids."""
     only: Literal["local", "external", None] = None
     """The kind of cluster for which it is offered; None for both. An external cluster is known only
     through Kafka's requests."""
@@ -74,7 +74,7 @@ FILTER = Key("slash", "filter", "/", "filter", "filter the rows by name; esc cle
 ORDER = Key("o", "order", "o", "order", "order the rows in another way")
 
 LEFT_OUT_FIRST = ("stop", "freeze", "log", "events", "load", "pause", "restart", "select", "faults")
-"""Actions that are left out of the last line when the screen is narrow, in this order. The keys of
+"""Actions that are left out of the last line when the terminal is narrow, in this order. Keys of
 the page go last."""
 
 

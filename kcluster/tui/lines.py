@@ -1,6 +1,6 @@
 """Lines of styled text with a known width in terminal cells.
 
-A span is (text, style name), and a line is a tuple of spans, so that two pictures of the screen can
+A span is (text, style name), and a line is a tuple of spans, so that two pictures of the TUI can
 be compared line by line. Text that comes from users, such as topic names, must pass `clean` first,
 because control characters would break the layout.
 """

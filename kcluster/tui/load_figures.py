@@ -1,4 +1,4 @@
-"""Checked loads on the screen: the one that this screen runs, and those of other terminals."""
+"""Checked loads on the screen: the one that this TUI runs, and those of other terminals."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ class OtherLoads:
     """The loads that other terminals run on the cluster."""
 
     own: set[int] = field(default_factory=set)
-    """The process ids of the loads that this screen has started."""
+    """The process ids of the loads that this TUI has started."""
     newest: LoadState | None = None
-    """The one that has begun last; those that are over count only when none runs."""
+    """The load that has begun last. Loads that are over count only when none runs."""
     count: int = 0
     """The number of loads that run."""
     _run: str = ""

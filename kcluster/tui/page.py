@@ -1,4 +1,4 @@
-"""What a page of the screen is, and what the application offers to it.
+"""What a page of the TUI is, and what the application offers to it.
 
 Each page is one file in `pages/`: a class with its keys, its lines and its feed.
 """
@@ -50,29 +50,29 @@ class Host(Protocol):
         kcluster is shown in the last line."""
 
     def at_end(self, do: Callable[[], object], kill: Callable[[], object] = ...) -> None:
-        """Call `do` when the screen ends, for example to end a child process. `kill` is called
+        """Call `do` when the TUI ends, for example to end a child process. `kill` is called
         last, from any thread and also if there was no time for `do`. It must not wait."""
 
     def copy_to_clipboard(self, text: str) -> None:
         """Ask the terminal to put the text into the clipboard (OSC 52). Some do not do it."""
 
     def may_change(self) -> bool:
-        """Whether this screen may change the cluster. If not, the last line says why."""
+        """Whether this TUI may change the cluster. If not, the last line says why."""
 
 
 class Page:
-    """One page of the screen.
+    """One page of the TUI.
 
     A key of `keys` calls the method `on_` + its action. The page comes before the application, so
     its keys may have another meaning there, but letters should mean the same on all pages.
     """
 
     name: ClassVar[str] = ""
-    """The name in the bar, if the page is one of those."""
+    """The name of the page. The bar at the top shows it for the pages in `pages.BAR`."""
     keys: ClassVar[Sequence[Key]] = ()
     every_s: float = 0.0
     """How often `fetch` is called in a thread of its own; 0 for never. A page may change it, for
-    example to ask less often when the answers are large."""
+    example to ask less often when the responses are large."""
     has_brokers: ClassVar[bool] = False
     """Whether the page shows the brokers itself. Above others stands a line about them."""
 
@@ -91,7 +91,7 @@ class Page:
     # --- keys -----------------------------------------------------------------------------
 
     def active_keys(self) -> Sequence[Key]:
-        """Those of `keys` that work in the present state of the page."""
+        """The entries of `keys` that work in the present state of the page."""
         return self.keys
 
     def move(self, by: int) -> None:
@@ -114,7 +114,7 @@ class Page:
     # --- data -----------------------------------------------------------------------------
 
     def update(self) -> None:
-        """There is a new snapshot in the view, or there are new events."""
+        """The application calls this when the view has a new snapshot or new events."""
 
     def watched(self) -> Sequence[tuple[str, int]]:
         """The partitions whose offsets the page shows, the most important first. An external
@@ -128,7 +128,7 @@ class Page:
         """Take over what `fetch` has returned, in the event loop."""
 
     def failed(self, problem: str) -> None:
-        """`fetch` has raised an error of kcluster or of the operating system."""
+        """Show that `fetch` has raised an error of kcluster or of the operating system."""
         self.view.show_note(problem, "warn")
 
     def end_fetch(self) -> None:

@@ -30,7 +30,7 @@ PART_MIN = 12
 """The shortest beginning of a problem that is worth showing."""
 
 RARE_MS = 5_000
-"""The screen says so when offsets of an external cluster can be older than this."""
+"""The TUI says so when offsets of an external cluster can be older than this."""
 
 
 def health(view: View, width: int) -> Line:
@@ -67,7 +67,7 @@ def health(view: View, width: int) -> Line:
     if snapshot.external is None:
         end = _bytes_and_uptime(view, snapshot, is_wide=is_wide)
     else:
-        end = _records_and_looks(view, snapshot.external, width - row.width - 2)
+        end = _records_and_interval(view, snapshot.external, width - row.width - 2)
     if snapshot.faults:
         row.add(f"  {_faults(snapshot.faults, width - row.width - end.width - 4)}", "warn")
     if row.width + 2 + end.width <= width:
@@ -85,7 +85,7 @@ def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -
     return Row().add(f"{text}{figures.uptime(snapshot.up_ms)} ")
 
 
-def _records_and_looks(view: View, external: ExternalStatus, width: int) -> Row:
+def _records_and_interval(view: View, external: ExternalStatus, width: int) -> Row:
     """How often an external cluster is asked, after its rate if there is room for both."""
     every = f"every {round(external.every_ms / 1000, 1):g}s "
     total = _total(each.records_per_s for each in view.traffic.values())

@@ -43,7 +43,7 @@ class PartitionFiles:
     def find(
         self, snapshot: ClusterSnapshot, partition: PartitionStatus, events: Iterable[ClusterEvent]
     ) -> Found:
-        """`events` are the last ones that the screen has. The journal is read when one of them is
+        """`events` are the last ones that the TUI has. The journal is read when one of them is
         about the partition and has not been read yet."""
         history, logs = self._journal.get(Path(snapshot.directory) / "logs", events)
         places = {broker.id: Path(broker.data_dir) for broker in snapshot.brokers}

@@ -96,4 +96,4 @@ _ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {
     "name": lambda p: (p.topic, p.partition),
     "size": lambda p: (-_size(p), p.topic, p.partition),
 }  # fmt: skip
-"""By the name of an order: its sort key."""
+"""The sort key of each order, by its name."""

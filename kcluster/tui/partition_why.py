@@ -1,4 +1,4 @@
-"""Why a partition has its leader and its ISR, as `kcluster why` says it, for the screen."""
+"""Why a partition has its leader and its ISR, as `kcluster why` says it, for the TUI."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ STYLES = {
     "leader": "leader", "isr": "warn", "truncated": "bad", "lost": "bad", "offline": "bad",
     "deleted": "bad", "gap": "dim", "created": "label", "reassign": "label",
 }  # fmt: skip
-"""By the kind of a change. The others are consequences of the change before."""
+"""The style of each kind of change. Other kinds are consequences of the change before."""
 
 
 def leader_text(partition: PartitionStatus, history: History | None) -> str:
-    """Who leads the partition, since when, and why."""
+    """Return a sentence that says which broker leads the partition, since when, and why."""
     leader = partition.leader
     text = "no broker leads" if leader == NO_LEADER else f"broker {leader} leads"
     changes = history.changes if history is not None else []

@@ -1,4 +1,4 @@
-"""Starts the screen: draws a first picture, then imports the application, which takes longer."""
+"""Starts the TUI: draws a first picture, then imports the application, which takes longer."""
 
 from __future__ import annotations
 

@@ -17,11 +17,11 @@ from kcluster.tui.colours import BOLD, Palette
 from kcluster.tui.lines import Line, width_of
 
 WIDTH, HEIGHT = 9, 20
-"""Of a cell, in pixels."""
+"""The size of a cell, in pixels."""
 BASELINE = 15
 MARGIN = 14
 GAP = 2
-"""Between bars in two lines."""
+"""The gap between bars in two lines, in pixels."""
 FONTS = "ui-monospace,Menlo,Consolas,'DejaVu Sans Mono','Liberation Mono',monospace"
 
 BARS: Final = "▁▂▃▄▅▆▇█"

@@ -16,7 +16,7 @@ class Symbols:
     none: str
     """Deleted segments, and seconds in which a process did not run."""
     corners: str
-    """Of a frame: top left, top right, bottom left, bottom right."""
+    """The corners of a frame: top left, top right, bottom left, bottom right."""
     across: str
     down: str
     up: str

@@ -26,7 +26,7 @@ class TopicFigures:
     """None until there are two snapshots."""
     bytes_per_s: float | None = None
     settings: Mapping[str, str] = field(default_factory=dict)
-    """Those of the topic itself."""
+    """The settings that the topic itself has."""
 
     @property
     def is_internal(self) -> bool:

@@ -1,6 +1,6 @@
-"""The data behind the screen, and how keys change it. Independent of Textual.
+"""The data behind the TUI, and how keys change it. Independent of Textual.
 
-`View.update` takes each new snapshot with the events since the last one. While the screen is
+`View.update` takes each new snapshot with the events since the last one. While the TUI is
 frozen, the view collects them without showing them, and catches up afterwards.
 """
 
@@ -58,7 +58,7 @@ NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
 
 class Done(NamedTuple):
-    """Something that the user has done on this screen."""
+    """Something that the user has done in this TUI."""
 
     at_ms: int
     """Wall clock time."""
@@ -91,7 +91,7 @@ class View:
     is_read_only: bool = False
     palette: Palette = EITHER
     external: Target | None = None
-    """The address of a cluster that is known only through Kafka's requests, and how to sign in
+    """The address of a cluster that is known only through Kafka's requests, and how to authenticate
     there. None for the local cluster with this `name`."""
     registry: RegistryClient | None = None
     """The schema registry with which keys and values are decoded."""
@@ -113,7 +113,7 @@ class View:
     note_ms: int = 0
     """Time of the snapshot at which the note was made."""
     load: LoadState = field(default_factory=LoadState)
-    """The load that this screen has started last."""
+    """The load that this TUI has started last."""
     other_loads: OtherLoads = field(default_factory=OtherLoads)
     done: deque[Done] = field(default_factory=lambda: deque(maxlen=DONE_MAX))
     """What the user has done, the newest last."""
@@ -132,12 +132,12 @@ class View:
         return "external" if self.is_external else "local"
 
     def offered(self, keys: Iterable[Key]) -> list[Key]:
-        """Those of the keys that are for this kind of cluster."""
+        """Return the keys that are offered for this kind of cluster."""
         return [key for key in keys if key.only in (None, self.kind)]
 
     @property
     def target(self) -> Target:
-        """What the clients of the screen connect to. The broker at the bootstrap address of an
+        """What the clients of the TUI connect to. The broker at the bootstrap address of an
         external cluster may be down, so some that answer are added."""
         from kcluster.client.connect import Target  # noqa: PLC0415 - the start needs no client
 
@@ -151,7 +151,7 @@ class View:
         return replace(to, where=",".join(addresses))
 
     def answers(self, broker: BrokerStatus) -> bool:
-        """Whether the broker runs, and the screen can reach it."""
+        """Whether the broker runs, and the TUI can reach it."""
         external = self.snapshot.external if self.snapshot is not None else None
         return broker.state == "running" and (external is None or broker.id not in external.silent)
 
@@ -188,11 +188,11 @@ class View:
             self.outages.apply(event)
 
     def add_event(self, event: ClusterEvent) -> None:
-        """Add an event about something that this screen did."""
+        """Add an event about something that this TUI did."""
         (self._pending if self.is_frozen else self.recent_events).append(event)
 
     def next_seq(self) -> int:
-        """A number for an event of this screen. It is negative, unlike those of the journal."""
+        """A number for an event of this TUI. It is negative, unlike those of the journal."""
         return next(self._seq)
 
     def freeze(self) -> None:
@@ -248,7 +248,7 @@ class View:
 
     @property
     def shown_load(self) -> LoadState:
-        """The load of this screen, unless only another terminal runs one."""
+        """The load of this TUI, unless only another terminal runs one."""
         other = self.other_loads.newest
         if other is None or self.load.is_on or (self.load.phase != "off" and not other.is_on):
             return self.load

@@ -1,4 +1,4 @@
-"""Follows the cluster in a thread, for the screen. The start of the screen imports this first."""
+"""Follows the cluster in a thread, for the TUI. The start of the TUI imports this first."""
 
 from __future__ import annotations
 
@@ -72,9 +72,9 @@ class WatchFeed(threading.Thread):
         with watched:
             while not self._stops.is_set():
                 try:
-                    self._tell(watched.look())
+                    self._publish(watched.look())
                 except UsageError as problem:
-                    self._tell(f"{problem.what}: {problem.why}")
+                    self._publish(f"{problem.what}: {problem.why}")
                     self._stops.wait(AGAIN_S)
 
     def _follow_local(self) -> None:
@@ -87,12 +87,12 @@ class WatchFeed(threading.Thread):
                         update = watched.look()
                         if update.events:
                             self._after = update.events[-1].seq
-                        self._tell(update)
+                        self._publish(update)
             except UsageError as problem:
-                self._tell(problem_text(problem))
+                self._publish(problem_text(problem))
                 self._stops.wait(AGAIN_S)
 
-    def _tell(self, found: Update | str) -> None:
+    def _publish(self, found: Update | str) -> None:
         self.found.put(found)
         self.on_found()
 

@@ -18,7 +18,7 @@ from kcluster.wire.bus import Envelope, KafkaResponse, ProcessState, encode
 def test_a_client_keeps_the_last_known_states_while_the_supervisor_is_paused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(over_bus, "LOOK_AGAIN_MS", 0)
+    monkeypatch.setattr(over_bus, "REFRESH_MS", 0)
     answers = [[ProcessState(1, 7, "inproc://broker", 100, "running")]]
 
     def processes() -> Sequence[ProcessState]:

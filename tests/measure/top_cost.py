@@ -28,7 +28,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from kcluster.model import COORDINATOR
-from kcluster.tui.background import QUESTION
+from kcluster.tui.background import QUERY
 from tests.live.conftest import LiveCluster
 
 NAME = "cost"
@@ -54,7 +54,7 @@ class Screen:
         text = b""
         while word.encode() not in text:
             text += self._read(SEEN_S)
-            if text.endswith(QUESTION):
+            if text.endswith(QUERY):
                 os.write(self._terminal, b"\x1b]11;rgb:00/00/00\x07\x1b[?62c")
         return time.monotonic()
 

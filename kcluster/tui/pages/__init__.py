@@ -1,4 +1,4 @@
-"""The pages of the screen, one file each."""
+"""The pages of the TUI, one file each."""
 
 from __future__ import annotations
 
@@ -22,6 +22,6 @@ def bar_of(view: View) -> tuple[str, ...]:
 
 def load(name: str) -> type[Page]:
     """Import a page of the bar. This happens when it is first opened, because many pages need a
-    Kafka client, whose import would delay the start of the screen."""
+    Kafka client, whose import would delay the start of the TUI."""
     page: type[Page] = getattr(importlib.import_module(f"{__name__}.{name.lower()}"), name)
     return page

@@ -1,4 +1,4 @@
-"""The Kafka clients that are connected, and as which user each has signed in."""
+"""The Kafka clients that are connected, and as which user each has authenticated."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Clients(ListPage[Client]):
         self._found: dict[Client, list[int]] = {}
         """The broker of each connection."""
         self._widths: list[int] = []
-        """Those of the fields of a client; 0 for one that is left out."""
+        """The widths of the fields of a client; 0 for a field that is left out."""
         self._connections = PageConnections(self.view)
 
     # --- data -----------------------------------------------------------------------------

@@ -57,7 +57,7 @@ class RebalanceRows:
         """The lines, with what they show and their width."""
 
     def fetch(self) -> None:
-        """Called in the thread of a page."""
+        """Read the history of the group. The thread of a page calls this."""
         view = self._view
         if view.snapshot is None or view.is_external or (view.is_frozen and self._history):
             return

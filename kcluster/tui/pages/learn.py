@@ -365,7 +365,7 @@ class Learn(ListPage[Read]):
                     self._store()
 
     def close(self) -> None:
-        """The screen is closed, and nobody waits for the commands of the lesson."""
+        """The TUI is closed, and nobody waits for the commands of the lesson."""
         if self._commands is not None:
             self._commands.close(wait_s=1)
 

@@ -19,7 +19,7 @@ from kcluster.tui.record_window import CLOSE, LATEST_MS, ROWS_MAX, Read
 from kcluster.wire.record_search import Search
 
 SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")
-GO_ON = Key("right", "go_on", "→", "go on", "continue a search that was stopped")
+RESUME = Key("right", "go_on", "→", "go on", "continue a search that was stopped")
 
 
 def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
@@ -30,7 +30,7 @@ def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
 
 class Matches(RecordList):
     name = "Matches"
-    keys = (SEARCH, GO_ON, FORMAT, COPY)
+    keys = (SEARCH, RESUME, FORMAT, COPY)
     hint = "enter: show in its partition"
 
     def __init__(
@@ -39,9 +39,9 @@ class Matches(RecordList):
         """`show` opens a match in its surroundings."""
         super().__init__(host, topic, partition)
         self._show = show
-        self._look_for(text)
+        self._search_for(text)
 
-    def _look_for(self, text: str) -> None:
+    def _search_for(self, text: str) -> None:
         self._words = text.split()
         self._marked = re.compile(f"({'|'.join(map(re.escape, self._words))})", re.IGNORECASE)
         self._begin()
@@ -170,7 +170,7 @@ class Matches(RecordList):
     # --- keys -----------------------------------------------------------------------------
 
     def active_keys(self) -> Sequence[Key]:
-        return [key for key in self.keys if key is not GO_ON or self._is_stopped]
+        return [key for key in self.keys if key is not RESUME or self._is_stopped]
 
     def move(self, by: int) -> None:
         """Home goes to the newest match, also if that has to be found again."""
@@ -207,7 +207,7 @@ class Matches(RecordList):
 
     def on_filter(self) -> None:
         def search(text: str) -> None:
-            self._look_for(text)
+            self._search_for(text)
             self.update()
 
         self.host.ask(search_prompt(" ".join(self._words), search))

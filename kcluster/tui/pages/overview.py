@@ -22,7 +22,7 @@ from kcluster.tui.view import View, next_of
 EVENTS_MORE = 6
 
 FRAME = 3
-"""The number of lines of the screen that are not the page's: the bar, the health and the keys."""
+"""The number of lines of the TUI that are not the page's: the bar, the health and the keys."""
 
 
 WIDE = 100

@@ -118,7 +118,7 @@ class Partition(ScrollPage):
         return self._changes[2]
 
     def _event_rows(self, width: int) -> list[Line]:
-        """The changes that this screen has seen, the newest first. Their causes are not known."""
+        """The changes that this TUI has seen, the newest first. Their causes are not known."""
         rows: list[Line] = []
         for event in reversed(self.view.recent_events):
             if event.topic == self._tp.topic and event.partition in (-1, self._tp.partition):

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 READ_MS: Final = 10_000
 
 SHOWN_BYTES: Final = 64 << 10
-"""Of larger values, only the beginning is shown."""
+"""The page shows at most this many bytes of a value."""
 
 CLIPBOARD_BYTES: Final = 74_000
 """Some terminals ignore larger texts for the clipboard."""

@@ -24,7 +24,7 @@ from kcluster.tui.record_window import (
 )
 
 FAR: Final = 10**9
-"""By how many rows the keys Home and End move."""
+"""The number of rows by which the keys Home and End move."""
 
 
 class Records(RecordList):

@@ -1,4 +1,4 @@
-"""The result of the load of this screen, which is shown before the screen closes."""
+"""The result of the load of this TUI, which is shown before the TUI closes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The screen in a browser: `kcluster top --web`.
+"""The TUI in a browser: `kcluster top --web`.
 
     page.js <--WebSocket--> server --> tab <--pipes--> `kcluster top` with `driver`
 

@@ -30,7 +30,7 @@ from kcluster.tui.web import tab
 from kcluster.world.host_header import is_own_host
 
 TABS_MAX: Final = 8
-"""How many tabs may show the screen at once. Each has a process."""
+"""How many tabs may show the TUI at once. Each has a process."""
 MESSAGE_BYTES: Final = 1024 * 1024
 """The largest message of a page, which is a pasted text."""
 HEARTBEAT_S: Final = 15.0
@@ -64,7 +64,7 @@ class Server:
     def __init__(
         self, command: Sequence[str], host: str, *, title: str, is_read_only: bool
     ) -> None:
-        """`command` shows the screen of one tab. `host` is the name or address that users open."""
+        """`command` shows the TUI of one tab. `host` is the name or address that users open."""
         self.token = secrets.token_hex(16)
         self._command = command
         self._title = title

@@ -1,4 +1,4 @@
-"""Runs the screen for one tab of a browser, in a process of its own.
+"""Runs the TUI for one tab of a browser, in a process of its own.
 
 The process speaks the protocol of Textual's `WebDriver` on its standard input and output: after a
 first line, each packet has a letter (D for the bytes of a terminal, M for JSON), its size in four
@@ -30,7 +30,7 @@ END_S: Final = 5.0
 """How long the process may take to end after its tab is closed. Then it is killed."""
 
 ENVIRONMENT: Final = {
-    "KCLUSTER_TAB": "1",  # `kcluster top` then shows the screen, and starts no further server
+    "KCLUSTER_TAB": "1",  # `kcluster top` then shows the TUI, and starts no further server
     "TEXTUAL_DRIVER": "kcluster.tui.web.driver:TabDriver",
     "TEXTUAL_COLOR_SYSTEM": "truecolor",
 }
@@ -86,7 +86,7 @@ class Tab:
                         return
 
     async def _pass_output(self, process: asyncio.subprocess.Process) -> None:
-        """Pass the screen on, and then what the process prints at its end."""
+        """Pass the TUI on, and then what the process prints at its end."""
         assert process.stdout is not None and process.stderr is not None
         errors = asyncio.create_task(_last_text(process.stderr))
         with contextlib.suppress(asyncio.IncompleteReadError):
