@@ -201,7 +201,7 @@ def security(given: Mapping[str, str], place: str) -> ClientSecurity:
     if protocol.endswith("SSL"):
         found = _tls(given, refuse, warn)
     if protocol.startswith("SASL"):
-        found = _signed_in(found, given, refuse, warn)
+        found = _with_sasl(found, given, refuse, warn)
     return found
 
 
@@ -275,7 +275,7 @@ def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
     return versions[0] if len(versions) == 1 else ""
 
 
-def _signed_in(
+def _with_sasl(
     tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
 ) -> ClientSecurity:
     from dataclasses import replace  # noqa: PLC0415
@@ -302,18 +302,13 @@ def _signed_in(
                 "this client takes a token only from a file",
                 "sasl.oauthbearer.token.endpoint.url=file:///home/alice/token.jwt",
             )
-        prefix = "extension_"
-        extensions = [
-            (name.removeprefix(prefix), value)
+        extensions = tuple(
+            (name.removeprefix("extension_"), value)
             for name, value in options.items()
-            if name.startswith(prefix)
-        ]
-        return replace(
-            tls,
-            mechanism=mechanism,
-            token_file=unquote(url.path),
-            token_extensions=tuple(extensions),
+            if name.startswith("extension_")
         )
+        file = unquote(url.path)
+        return replace(tls, mechanism=mechanism, token_file=file, token_extensions=extensions)
     if not login.has_password:
         refuse("sasl.jaas.config", f"{login.module} does not go with {mechanism}")
     # Java has no SCRAM until it has loaded that module.

@@ -197,14 +197,10 @@ class ConsumerMembership(Member):
         """The assigned partitions of topics whose name is known, and whether these are all."""
         by_id = {view.topic_id: name for name, view in self.exchange.topics.items()}
         found: set[TopicPartition] = set()
-        is_whole = True
         for topic in assignment.topic_partitions:
-            name = by_id.get(topic.topic_id)
-            if name is None:
-                is_whole = False
-            else:
+            if (name := by_id.get(topic.topic_id)) is not None:
                 found.update(TopicPartition(name, index) for index in topic.partitions)
-        return found, is_whole
+        return found, all(topic.topic_id in by_id for topic in assignment.topic_partitions)
 
     def _left(self, now_ms: int) -> None:
         self._end_membership(State.OUT, now_ms)

@@ -86,14 +86,9 @@ class Coordination:
                 self.lost(broker, now_ms)
             done(answer, now_ms)
 
+        to, response = broker if overtakes else self._connection(broker), api_of(request).response
         self.exchange.ask(
-            broker if overtakes else self._connection(broker),
-            request,
-            version,
-            api_of(request).response,
-            on_response,
-            now_ms=now_ms,
-            timeout_ms=timeout_ms,
+            to, request, version, response, on_response, now_ms=now_ms, timeout_ms=timeout_ms
         )
 
     def _connection(self, broker: int) -> int:

@@ -356,16 +356,11 @@ class Membership(Member):
 
     def _send_leave(self, reason: str, now_ms: int) -> None:
         members = [MemberIdentity(member_id=self.member_id, reason=reason)]
-        self._ask(
-            LeaveGroupRequest(
-                group_id=self.coordination.key, member_id=self.member_id, members=members
-            ),
-            LEAVE_GROUP_VERSION,
-            self._on_leave_response,
-            now_ms,
-            timeout_ms=self.settings.leave_ms,
-            overtakes=self._overtakes,
+        request = LeaveGroupRequest(
+            group_id=self.coordination.key, member_id=self.member_id, members=members
         )
+        done, timeout_ms = self._on_leave_response, self.settings.leave_ms
+        self._ask(request, LEAVE_GROUP_VERSION, done, now_ms, timeout_ms, self._overtakes)
 
     def _on_leave_response(self, response: LeaveGroupResponse | None, now_ms: int) -> None:
         if response is None:

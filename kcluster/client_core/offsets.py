@@ -12,6 +12,7 @@ Bounds: one OffsetFetch and one OffsetCommit in flight, and one offset for each 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 from kcluster.client_core.assigned_partition import ReadEpochs
@@ -129,12 +130,9 @@ class GroupOffsets:
             return
         self._is_reading = True
         wanted = dict(self._unread)
-        self._coordination.ask(
-            fetch_request(self._coordination.key, wanted, self._membership),
-            OFFSET_FETCH_VERSION,
-            lambda response, now_ms: self._read(wanted, response, now_ms),
-            now_ms=now_ms,
-        )
+        request = fetch_request(self._coordination.key, wanted, self._membership)
+        done = partial(self._read, wanted)
+        self._coordination.ask(request, OFFSET_FETCH_VERSION, done, now_ms=now_ms)
 
     def commit(self, now_ms: int) -> bool:
         """Commit all offsets that are not committed yet. Returns False if nothing was sent."""
@@ -145,27 +143,22 @@ class GroupOffsets:
             return False
         self._is_committing = True
         member = self._membership.member_id, self._membership.generation
-        self._coordination.ask(
-            oc.OffsetCommitRequest(
-                group_id=self._coordination.key,
-                generation_id_or_member_epoch=self._membership.generation,
-                member_id=self._membership.member_id,
-                group_instance_id=self._membership.settings.instance_id,
-                topics=[
-                    oc.OffsetCommitRequestTopic(
-                        name=topic,
-                        partitions=[
-                            self._committing(wanted, TopicPartition(topic, index))
-                            for index in indexes
-                        ],
-                    )
-                    for topic, indexes in by_topic(wanted).items()
-                ],
-            ),
-            OFFSET_COMMIT_VERSION,
-            lambda response, now_ms: self._committed(wanted, member, response, now_ms),
-            now_ms=now_ms,
+        topics = [
+            oc.OffsetCommitRequestTopic(
+                name=topic,
+                partitions=[self._committing(wanted, TopicPartition(topic, p)) for p in indexes],
+            )
+            for topic, indexes in by_topic(wanted).items()
+        ]
+        request = oc.OffsetCommitRequest(
+            group_id=self._coordination.key,
+            generation_id_or_member_epoch=self._membership.generation,
+            member_id=self._membership.member_id,
+            group_instance_id=self._membership.settings.instance_id,
+            topics=topics,
         )
+        done = partial(self._committed, wanted, member)
+        self._coordination.ask(request, OFFSET_COMMIT_VERSION, done, now_ms=now_ms)
         return True
 
     def _committing(
@@ -229,11 +222,9 @@ class GroupOffsets:
                     else:
                         # The topic is new, and the coordinator does not know it yet (seed 1601909).
                         self._commit_at_ms = now_ms + self._exchange.patience.backoff_ms
-                    continue
-                if code:
+                elif code:
                     refusals.append(code)
-                    continue
-                if tp in self._done:
+                elif tp in self._done:
                     self.note_committed(tp, wanted[tp])
         for code in sorted(set(refusals)):
             self._commit_at_ms = now_ms + self._exchange.patience.backoff_ms
@@ -252,32 +243,17 @@ def fetch_request(
 ) -> of.OffsetFetchRequest:
     """An OffsetFetch request for these partitions, or (None) for all that the group has committed.
     It has the fields of all versions: those before 8 name one group outside of `groups`."""
-    wanted = None if partitions is None else by_topic(partitions)
-    # Only members of the consumer protocol identify themselves in this request.
-    member = membership if isinstance(membership, ConsumerMembership) else None
-    return of.OffsetFetchRequest(
-        group_id=group,
-        topics=None
-        if wanted is None
-        else [
-            of.OffsetFetchRequestTopic(name=topic, partition_indexes=indexes)
-            for topic, indexes in wanted.items()
-        ],
-        groups=[
-            of.OffsetFetchRequestGroup(
-                group_id=group,
-                member_id=None if member is None else member.member_id,
-                member_epoch=-1 if member is None else member.generation,
-                topics=None
-                if wanted is None
-                else [
-                    of.OffsetFetchRequestTopics(name=topic, partition_indexes=indexes)
-                    for topic, indexes in wanted.items()
-                ],
-            )
-        ],
-        require_stable=require_stable,
+    listed = of.OffsetFetchRequestGroup(group_id=group, topics=None)
+    if isinstance(membership, ConsumerMembership):  # Only such members identify themselves here.
+        listed.member_id, listed.member_epoch = membership.member_id, membership.generation
+    request = of.OffsetFetchRequest(
+        group_id=group, topics=None, groups=[listed], require_stable=require_stable
     )
+    if partitions is not None:  # Versions below 8 use `topics`, later ones `groups` (KIP-709).
+        wanted = by_topic(partitions).items()
+        request.topics = [of.OffsetFetchRequestTopic(name, indexes) for name, indexes in wanted]
+        listed.topics = [of.OffsetFetchRequestTopics(t, partition_indexes=p) for t, p in wanted]
+    return request
 
 
 def fetched(

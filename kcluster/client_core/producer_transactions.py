@@ -253,32 +253,24 @@ class ProducerTransactions:
             self._protocol = 2 if levels.get(TRANSACTION_VERSION, 0) >= 2 else 1
             self._offsets.version = 5 if self._protocol == 2 else 4
 
-        self._ask(
-            ApiVersionsRequest(
-                client_software_name="kcluster", client_software_version=__version__
-            ),
-            API_VERSIONS_VERSION,
-            done,
-            now_ms,
+        request = ApiVersionsRequest(
+            client_software_name="kcluster", client_software_version=__version__
         )
+        self._ask(request, API_VERSIONS_VERSION, done, now_ms)
 
     def _ask_producer_id(self, now_ms: int) -> None:
         def done(response: InitProducerIdResponse) -> None:
             self.current = ProducerId(response.producer_id, response.producer_epoch)
             self._is_stale = False
 
-        self._ask(
-            InitProducerIdRequest(
-                transactional_id=self._id,
-                transaction_timeout_ms=self._settings.transaction_timeout_ms,
-                # Without these, the coordinator would fence a newer producer (KIP-360).
-                producer_id=self.current.id,
-                producer_epoch=self.current.epoch,
-            ),
-            INIT_PRODUCER_ID_VERSION,
-            done,
-            now_ms,
+        request = InitProducerIdRequest(
+            transactional_id=self._id,
+            transaction_timeout_ms=self._settings.transaction_timeout_ms,
+            # Without these, the coordinator would fence a newer producer (KIP-360).
+            producer_id=self.current.id,
+            producer_epoch=self.current.epoch,
         )
+        self._ask(request, INIT_PRODUCER_ID_VERSION, done, now_ms)
 
     def _ask_to_add(self, now_ms: int) -> None:
         asked = set(self._missing)
@@ -289,21 +281,16 @@ class ProducerTransactions:
             self._missing -= asked
             self._may_be_added = False
 
-        self._ask(
-            AddPartitionsToTxnRequest(
-                v3_and_below_transactional_id=self._id,
-                v3_and_below_producer_id=self.current.id,
-                v3_and_below_producer_epoch=self.current.epoch,
-                v3_and_below_topics=[
-                    AddPartitionsToTxnTopic(name=topic, partitions=indexes)
-                    for topic, indexes in by_topic(asked).items()
-                ],
-            ),
-            ADD_PARTITIONS_VERSION,
-            done,
-            now_ms,
-            _error_of_partitions,
+        request = AddPartitionsToTxnRequest(
+            v3_and_below_transactional_id=self._id,
+            v3_and_below_producer_id=self.current.id,
+            v3_and_below_producer_epoch=self.current.epoch,
+            v3_and_below_topics=[
+                AddPartitionsToTxnTopic(name=topic, partitions=indexes)
+                for topic, indexes in by_topic(asked).items()
+            ],
         )
+        self._ask(request, ADD_PARTITIONS_VERSION, done, now_ms, _error_of_partitions)
 
     def _ask_to_add_group(self, now_ms: int) -> None:
         assert self._offsets.member is not None
@@ -314,17 +301,13 @@ class ProducerTransactions:
             self._groups.add(group)
             self._may_be_added = False
 
-        self._ask(
-            AddOffsetsToTxnRequest(
-                transactional_id=self._id,
-                producer_id=self.current.id,
-                producer_epoch=self.current.epoch,
-                group_id=group,
-            ),
-            ADD_OFFSETS_VERSION,
-            done,
-            now_ms,
+        request = AddOffsetsToTxnRequest(
+            transactional_id=self._id,
+            producer_id=self.current.id,
+            producer_epoch=self.current.epoch,
+            group_id=group,
         )
+        self._ask(request, ADD_OFFSETS_VERSION, done, now_ms)
 
     def _ask_to_end(self, now_ms: int) -> None:
         commits = self.state is State.COMMITTING
@@ -338,17 +321,13 @@ class ProducerTransactions:
                 self.current = ProducerId(response.producer_id, response.producer_epoch)
                 self._is_stale = False
 
-        self._ask(
-            EndTxnRequest(
-                transactional_id=self._id,
-                producer_id=self.current.id,
-                producer_epoch=self.current.epoch,
-                committed=commits,
-            ),
-            5 if self._protocol == 2 else 4,
-            done,
-            now_ms,
+        request = EndTxnRequest(
+            transactional_id=self._id,
+            producer_id=self.current.id,
+            producer_epoch=self.current.epoch,
+            committed=commits,
         )
+        self._ask(request, 5 if self._protocol == 2 else 4, done, now_ms)
 
     def _ask(
         self,

@@ -103,33 +103,21 @@ class TransactionOffsets:
                 self._on_response(coordination, response, now_ms)
             self._pump(now_ms)
 
-        coordination.ask(
-            TxnOffsetCommitRequest(
-                transactional_id=self._transactional_id,
-                group_id=member.group,
-                producer_id=producer.id,
-                producer_epoch=producer.epoch,
-                generation_id=member.generation,
-                member_id=member.member_id,
-                group_instance_id=member.instance_id,
-                topics=[
-                    TxnOffsetCommitRequestTopic(
-                        name=topic,
-                        partitions=[
-                            TxnOffsetCommitRequestPartition(
-                                partition_index=index,
-                                committed_offset=self._offsets[TopicPartition(topic, index)],
-                            )
-                            for index in indexes
-                        ],
-                    )
-                    for topic, indexes in by_topic(self._offsets).items()
-                ],
-            ),
-            self.version,
-            on_response,
-            now_ms=now_ms,
+        topics = {name: TxnOffsetCommitRequestTopic(name=name) for name in by_topic(self._offsets)}
+        for (name, index), offset in sorted(self._offsets.items()):
+            entry = TxnOffsetCommitRequestPartition(partition_index=index, committed_offset=offset)
+            topics[name].partitions.append(entry)
+        request = TxnOffsetCommitRequest(
+            transactional_id=self._transactional_id,
+            group_id=member.group,
+            producer_id=producer.id,
+            producer_epoch=producer.epoch,
+            generation_id=member.generation,
+            member_id=member.member_id,
+            group_instance_id=member.instance_id,
+            topics=list(topics.values()),
         )
+        coordination.ask(request, self.version, on_response, now_ms=now_ms)
 
     def _on_response(
         self, coordination: Coordination, response: TxnOffsetCommitResponse, now_ms: int
