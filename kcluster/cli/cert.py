@@ -113,15 +113,10 @@ def show(
     now = certificates.current(directory)
     ca = str(directory / "ca.pem")
     if output_format is Format.JSON:
-        output.json(
-            {
-                "schema": 1,
-                "ca": ca,
-                "kind": now.kind if now else "own",
-                "hosts": now.hosts if now else None,
-                "expires_ms": now.expires_s * 1000 if now else None,
-            }
-        )
+        kind, hosts, expires_ms = "own", None, None
+        if now is not None:
+            kind, hosts, expires_ms = now.kind, now.hosts, now.expires_s * 1000
+        output.json({"schema": 1, "ca": ca, "kind": kind, "hosts": hosts, "expires_ms": expires_ms})
         return
     output.data(f"brokers   show {certificates.KINDS[now.kind] if now else 'one of your own'}")
     if now is not None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import combinations, pairwise
 from pathlib import Path
@@ -52,16 +53,12 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
         return
     command = next((word for word in before if not word.startswith("-")), "")
     if not command:
-        found = _commands()
+        found: Candidates = ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
     elif command in COMMANDS:
         found = _of_command(command, before, current)
     else:
         return
     yield from ((word, about) for word, about in found if word.startswith(current))
-
-
-def _commands() -> Candidates:
-    yield from ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
 
 
 def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
@@ -212,20 +209,15 @@ def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
     """
     from kcluster.processes.workdir import locate
 
-    partitions: set[tuple[str, int]] = set()
-    for directory in locate(cluster).glob("broker-*"):
-        partitions |= set(_partitions(directory))
+    brokers = locate(cluster).glob("broker-*")
+    partitions = sorted({tp for directory in brokers for tp in _partitions(directory)})
     is_internal = current.startswith("_")
-    counts: dict[str, int] = {}
-    for topic, _ in sorted(partitions):
-        if is_internal or not topic.startswith("__"):
-            counts[topic] = counts.get(topic, 0) + 1
+    counts = Counter(topic for topic, _ in partitions if is_internal or not topic.startswith("__"))
     for topic, count in counts.items():
         if not only_partitions:
             yield topic, f"{count} partition{'s' if count > 1 else ''}"
         if only_partitions or current.startswith(f"{topic}-"):
-            yield from ((f"{topic}-{number}", "") for of, number in sorted(partitions)
-                        if of == topic)  # fmt: skip
+            yield from ((f"{topic}-{number}", "") for of, number in partitions if of == topic)
 
 
 def _partitions(directory: Path) -> Iterator[tuple[str, int]]:

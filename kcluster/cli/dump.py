@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 
+LISTING = "kcluster segments -o wide"
+
 BATCH_LINE = "{:>10} {:>21} {:>6} {:>5} {:>14} {:>17} {:<6} {:<23} {:>8} {}"
 BATCH_COLUMNS = ("POSITION", "OFFSETS", "COUNT", "EPOCH", "PRODUCER:EPOCH", "SEQUENCES", "CODEC",
                  "LAST TIMESTAMP", "BYTES", "CRC")  # fmt: skip
@@ -71,7 +73,7 @@ def dump_segment(
             raise
         except OSError as error:
             raise UsageError(
-                f"cannot read {path}", error.strerror or str(error), "kcluster segments -o wide"
+                f"cannot read {path}", error.strerror or str(error), LISTING
             ) from error
     if output_format is Format.JSON:
         output.json({"schema": 1, "files": shown})
@@ -83,20 +85,17 @@ def _check(path: Path, kind: str) -> None:
 
     if not path.exists():
         raise InvalidInput(f"there is no file {path}", "kcluster segments -o wide lists all files",
-                         "kcluster segments -o wide")  # fmt: skip
+                         LISTING)  # fmt: skip
+    if path.is_dir():
+        hint = f"kcluster dump-segment {shlex.quote(str(path))}/*.log"
+        raise InvalidInput(f"{path} is not a file", "it is a directory", hint)
     if not path.is_file():
-        raise InvalidInput(
-            f"{path} is not a file",
-            "it is a directory" if path.is_dir() else "it is a device, a socket or a pipe",
-            f"kcluster dump-segment {shlex.quote(str(path))}/*.log"
-            if path.is_dir()
-            else "kcluster segments -o wide",
-        )
+        raise InvalidInput(f"{path} is not a file", "it is a device, a socket or a pipe", LISTING)
     if not kind:
         raise InvalidInput(
             f"the kind of file cannot be told from the name {path.name}",
             f"known are {', '.join(NAMES)}",
-            "kcluster segments -o wide",
+            LISTING,
         )
 
 
@@ -158,19 +157,12 @@ def _columns(values: list[Any]) -> str:
 
 def _batch_lines(batch: Batch, *, is_wide: bool) -> Iterator[str]:
     has_producer = batch.producer_id >= 0
-    flags = [
-        word
-        for word, is_so in (
-            ("control", batch.is_control),
-            ("transactional", batch.is_transactional),
-            ("log-append-time", batch.is_log_append_time),
-        )
-        if is_so
-    ]
+    flags = ["control"] * batch.is_control + ["transactional"] * batch.is_transactional
+    flags += ["log-append-time"] * batch.is_log_append_time
     crc = "ok" if batch.is_crc_ok else "WRONG"
     if is_wide:
         crc += f" {batch.crc:08x}  from {output.moment(batch.base_timestamp)}"
-    line = BATCH_LINE.format(
+    yield BATCH_LINE.format(
         batch.position,
         f"{batch.base_offset}-{batch.last_offset}",
         batch.count,
@@ -182,9 +174,7 @@ def _batch_lines(batch: Batch, *, is_wide: bool) -> Iterator[str]:
         batch.size,
         " ".join([crc, *flags]),
     )
-    yield line
-    for record in batch.records or []:
-        yield _record_line(record)
+    yield from map(_record_line, batch.records or [])
 
 
 def _record_line(record: dict[str, Any]) -> str:

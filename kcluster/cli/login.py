@@ -389,8 +389,8 @@ def _password(given: Mapping[str, Any]) -> str:
         return ""
     if "user" not in given:
         raise InvalidInput(
-            "--password-file needs --user", "a password belongs to a user", "--user NAME",
-        )  # fmt: skip
+            "--password-file needs --user", "a password belongs to a user", "--user NAME"
+        )
     from kcluster.supervisor_client.passwords import given_password
 
     return given_password(Path(path))

@@ -248,9 +248,8 @@ def _timeout_ms(option: str, text: str) -> int:
     timeout_ms = milliseconds(text)
     if not 0 < timeout_ms <= TIMEOUT_MS_MAX:
         raise InvalidInput(
-            f"{option} cannot be {text}", "it must be at least 1ms and at most 24d",
-            f"{option} 10s",
-        )  # fmt: skip
+            f"{option} cannot be {text}", "it must be at least 1ms and at most 24d", f"{option} 10s"
+        )
     return timeout_ms
 
 

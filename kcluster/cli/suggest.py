@@ -20,6 +20,7 @@ import itertools
 import re
 import shlex
 from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from kcluster.cli import registry
@@ -314,19 +315,18 @@ def extra_argument(arguments: Sequence[str]) -> UsageError | None:
 def unknown_option(option: str, arguments: Sequence[str], context: Any) -> UsageError | None:
     """The error for an option that the command does not have; None when no other is similar."""
     command = context.command
+    refuse = partial(_refusal, f"there is no option {option!r}")
     if option in LOGIN:
         why = "this command uses connections of the cluster's owner, who needs no login"
-        return _refusal(
-            f"there is no option {option!r}", why, _without_authentication(arguments, command)
-        )
+        return refuse(why, _without_authentication(arguments, command))
     known = Commands(registry.commands())
     _, name, rest = known.find(list(arguments))
     if option in _positions(name):
         line = known.suggested([_with_arguments(name, rest)])
-        return _refusal(f"there is no option {option!r}", "the name is an argument here", line)
+        return refuse("the name is an argument here", line)
     if option in CONFIRMING and any(param.name == "confirm" for param in command.params):
         why = "--confirm with the name answers the question here"
-        return _refusal(f"there is no option {option!r}", why, _confirmed(name, rest, context))
+        return refuse(why, _confirmed(name, rest, context))
     own_name = _own_name(option, command)
     if own_name is None:
         return None
@@ -337,7 +337,7 @@ def unknown_option(option: str, arguments: Sequence[str], context: Any) -> Usage
     if not known.accepts(line):
         line = [*name, "--help"]
     called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
-    return _refusal(f"there is no option {option!r}", called, line)
+    return refuse(called, line)
 
 
 def _confirmed(name: Words, rest: Words, context: Any) -> Words:

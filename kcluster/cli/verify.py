@@ -21,6 +21,7 @@ from kcluster.processes.workdir import holder
 from kcluster.supervisor_client.find import recorded_cluster
 
 if TYPE_CHECKING:
+    from kcluster.files.checked_replica import Damage
     from kcluster.files.verify import Cluster, Report
 
 app = typer.Typer()
@@ -96,28 +97,22 @@ def _target(name: str) -> Cluster:
         image = checking.read_metadata(directory / "coordinator")
     except CorruptLogError as error:
         raise CheckFailed(
-            "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
-        ) from error  # fmt: skip
+            "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator"
+        ) from error
     return checking.Cluster(name, directory, brokers, image, options=cluster_file.options)
+
+
+def _row(damage: Damage) -> list[object]:
+    partition = f"{damage.topic}-{damage.partition}" if damage.topic else None
+    process = "coordinator" if damage.broker == COORDINATOR else damage.broker
+    offset, position = (None if at < 0 else at for at in (damage.offset, damage.position))
+    return [partition, process, damage.file, offset, position, damage.what]
 
 
 def _show(report: Report) -> None:
     if report.damage:
-        output.table(
-            ["PARTITION", "BROKER", "FILE", "OFFSET", "BYTE", "DAMAGE"],
-            [
-                [
-                    f"{d.topic}-{d.partition}" if d.topic else None,
-                    "coordinator" if d.broker == COORDINATOR else d.broker,
-                    d.file,
-                    d.offset if d.offset >= 0 else None,
-                    d.position if d.position >= 0 else None,
-                    d.what,
-                ]
-                for d in report.damage
-            ],
-            numbers=["OFFSET", "BYTE"],
-        )
+        columns = ["PARTITION", "BROKER", "FILE", "OFFSET", "BYTE", "DAMAGE"]
+        output.table(columns, list(map(_row, report.damage)), numbers=["OFFSET", "BYTE"])
     for note in report.notes:
         output.note(f"· {note}")
     summary = (

@@ -237,16 +237,10 @@ class _Drawing:
             removed = self._history.cuts.get(replica.broker)
             if removed is not None and removed.first >= axis.first:
                 lines += self._cut(removed, axis)
-        lines += [
-            self._mark(
-                name,
-                offset,
-                axis,
-                (f"{offset:,}", figures.count(max(0, self._leader_end - offset))),
-            )
-            for name, offset in self._readable()
-            if offset >= axis.first
-        ]
+        for name, offset in self._readable():
+            if offset >= axis.first:
+                lag = figures.count(max(0, self._leader_end - offset))
+                lines.append(self._mark(name, offset, axis, (f"{offset:,}", lag)))
         return lines
 
     def _lag(self, replica: ReplicaStatus) -> int | None:
@@ -280,12 +274,9 @@ class _Drawing:
         for kind, text in LEGEND.items():
             if kind is Kind.COMPACTED and kind in self._shown:
                 items.append((self._fills.heights[0], kind, f"{text}{self._left_over()}"))
-            elif kind is Kind.SEGMENT_END and kind in self._shown:
-                items.append(
-                    (f"{cells[Kind.RECORDS]}{cells[kind]}{cells[Kind.RECORDS]}", kind, text)
-                )
             elif kind in self._shown:
-                items.append((cells[kind], kind, text))
+                beside = cells[Kind.RECORDS] if kind is Kind.SEGMENT_END else ""
+                items.append((beside + cells[kind] + beside, kind, text))
         lines, row = [], Row().add(" ")
         for sample, kind, text in items:
             if row.width + width_of(sample) + 1 + len(text) > width:
