@@ -32,7 +32,6 @@ class Extra(NamedTuple):
 
 
 EXTRAS: Final = {
-    "tls": Extra("clusters with TLS", {"cryptography>=42": "cryptography"}),
     "registry": Extra(
         "the schema registry",
         {
@@ -60,14 +59,13 @@ def require(extra: str, subject: str) -> None:
         raise not_installed(extra, subject)
 
 
-def not_installed(extra: str, subject: str, exit_code: int = 1) -> UsageError:
-    """The error for a `subject`, such as "TLS", that cannot import a package of this extra."""
+def not_installed(extra: str, subject: str) -> UsageError:
+    """The error for a `subject`, such as "--web", that cannot import a package of this extra."""
     wanted = missing(extra) or list(EXTRAS[extra].modules)
     return UsageError(
         f"{subject} needs the extra `{extra}`, which is not installed",
         f"missing Python packages: {', '.join(map(package_of, wanted))}",
         install_command(wanted, extra),
-        exit_code,
     )
 
 

@@ -12,14 +12,13 @@ from pathlib import Path
 import pytest
 
 from kcluster import extras
-from kcluster.client.key_stores import _pkcs12
 from kcluster.errors import UsageError
 from kcluster.processes.check_machine import OK, WARNING, check_dependencies, check_extra
 from kcluster.schemas.schema import SchemaType, imported
 
 ROOT = Path(__file__).parent.parent
 UV_CONFIG = "home = /usr/bin\nuv = 0.9.0\n"
-TLS = "'cryptography>=42'"
+WEB = "'textual-serve>=1.1.3,<2'"
 
 
 class Environment:
@@ -28,7 +27,7 @@ class Environment:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.python = folder / "bin" / "python"
-        self.absent = {"pip", "cryptography", "textual_serve"}
+        self.absent = {"pip", "textual_serve"}
         folder.mkdir(parents=True)
 
     def write(self, name: str, text: str = "") -> None:
@@ -50,9 +49,9 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Environment:
     return made
 
 
-def advice(extra: str = "tls") -> str:
-    with pytest.raises(UsageError, match=f"^TLS needs the extra `{extra}`") as refused:
-        extras.require(extra, "TLS")
+def advice(extra: str = "web") -> str:
+    with pytest.raises(UsageError, match=f"^this needs the extra `{extra}`") as refused:
+        extras.require(extra, "this")
     return refused.value.hint
 
 
@@ -62,7 +61,7 @@ def test_the_extras_are_those_of_the_package() -> None:
     own = {name: list(extra.modules) for name, extra in extras.EXTRAS.items()}
     assert own == {name: declared[name] for name in own}
     assert declared["all"] == [line for lines in own.values() for line in lines]
-    assert declared.keys() - own.keys() == {"all", "test", "browser", "fuzz"}
+    assert declared.keys() - own.keys() == {"all", "tls", "test", "browser", "fuzz"}
 
 
 def test_no_other_module_advises_an_installer() -> None:
@@ -74,11 +73,11 @@ def test_no_other_module_advises_an_installer() -> None:
 
 
 def test_an_environment_gets_the_installer_that_it_has(environment: Environment) -> None:
-    assert advice() == f"pip --python {environment.python} install {TLS}"
+    assert advice() == f"pip --python {environment.python} install {WEB}"
     environment.write("pyvenv.cfg", UV_CONFIG)
-    assert advice() == f"uv pip install --python {environment.python} {TLS}"
+    assert advice() == f"uv pip install --python {environment.python} {WEB}"
     environment.absent.remove("pip")
-    assert advice() == f"{environment.python} -m pip install {TLS}"
+    assert advice() == f"{environment.python} -m pip install {WEB}"
     environment.write("pipx_metadata.json")
     assert advice().startswith("pipx inject ")
 
@@ -96,12 +95,12 @@ def test_pipx_gets_only_what_is_missing(
 @pytest.mark.parametrize(
     ("fields", "more", "arguments"),
     [
-        ('directory = "HERE"', "", ["HERE[registry,tls]"]),
-        ('path = "HERE", extras = ["test"]', "", ["HERE[registry,test,tls]"]),
-        ('editable = "HERE"', "", ["--editable", "HERE[registry,tls]"]),
-        ('directory = "HERE"', 'python = "3.13"', ["--python", "3.13", "HERE[registry,tls]"]),
-        ('git = "https://example.org/k"', "", ["git+https://example.org/k[registry,tls]"]),
-        ('git = "ssh://git@example.org/k?rev=v1"', "", ["git+ssh://git@example.org/k@v1[registry,tls]"]),
+        ('directory = "HERE"', "", ["HERE[registry,web]"]),
+        ('path = "HERE", extras = ["test"]', "", ["HERE[registry,test,web]"]),
+        ('editable = "HERE"', "", ["--editable", "HERE[registry,web]"]),
+        ('directory = "HERE"', 'python = "3.13"', ["--python", "3.13", "HERE[registry,web]"]),
+        ('git = "https://example.org/k"', "", ["git+https://example.org/k[registry,web]"]),
+        ('git = "ssh://git@example.org/k?rev=v1"', "", ["git+ssh://git@example.org/k@v1[registry,web]"]),
     ],
 )  # fmt: skip
 def test_a_tool_of_uv_is_installed_from_its_source_with_the_extras_that_it_has(
@@ -128,28 +127,25 @@ def test_a_tool_of_uv_that_cannot_be_installed_again_gets_only_the_packages(
     environment: Environment, fields: str, more: str
 ) -> None:
     environment.as_uv_tool(fields, more)
-    assert advice() == f"uv pip install --python {environment.python} {TLS}"
+    assert advice() == f"uv pip install --python {environment.python} {WEB}"
 
 
-def test_schemas_and_key_stores_give_the_same_advice(
+def test_schemas_give_the_same_advice(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     environment.absent.add("jsonschema")
     monkeypatch.setitem(sys.modules, "kcluster.schemas.json_validation", None)
-    monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives", None)
     with pytest.raises(UsageError) as schema:
         imported(SchemaType.JSON, "json_validation")
-    with pytest.raises(UsageError) as store:
-        _pkcs12(Path("a.p12"), b"0", "")
-    assert (schema.value.hint, store.value.hint) == (advice("registry"), advice("tls"))
+    assert schema.value.hint == advice("registry")
 
 
 def test_doctor_warns_of_a_missing_extra(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert check_extra("tls").verdict == OK
-    monkeypatch.setitem(extras.EXTRAS, "tls", extras.Extra("TLS", {"absent>=1": "absent"}))
+    assert check_extra("web").verdict == OK
+    monkeypatch.setitem(extras.EXTRAS, "web", extras.Extra("pages", {"absent>=1": "absent"}))
     environment.as_uv_tool('directory = "/"')
-    found = check_extra("tls")
-    assert (found.verdict, found.text) == (WARNING, "tls, for TLS: absent is missing")
-    assert found.hint == "uv tool install '/[registry,tls,web]'"
+    found = check_extra("web")
+    assert (found.verdict, found.text) == (WARNING, "web, for pages: absent is missing")
+    assert found.hint == "uv tool install '/[registry,web]'"

@@ -80,7 +80,6 @@ def _show(kind: str, cluster: str) -> None:
             "this command would delete it, and its key",
             f"mv {own.parent}/broker.* ELSEWHERE",
         )
-    certificates.check_installed()
     from kcluster.processes.issuing import issue_for_brokers
 
     issue_for_brokers(
@@ -139,12 +138,10 @@ def client(
     \b
     kcluster cert client alice
     """
-    from kcluster.processes import certificates
     from kcluster.supervisor_client.client_settings import certificate_file
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory = _directory(cluster, recorded_cluster(cluster)[1])
-    certificates.check_installed()
     from kcluster.processes.issuing import issue_for_client
 
     path = certificate_file(directory, name.strip())

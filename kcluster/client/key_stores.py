@@ -17,8 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kcluster.client.security import PEM
-from kcluster.errors import EXIT_USAGE, InvalidInput
-from kcluster.extras import not_installed
+from kcluster.errors import InvalidInput
 
 JKS: Final = b"\xfe\xed\xfe\xed"
 """The first bytes of Java's own format."""
@@ -152,12 +151,9 @@ def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
             f"keytool -importkeystore -srckeystore {shlex.quote(str(path.expanduser()))}"
             f" -destkeystore {shlex.quote(f'{path.stem}.p12')} -deststoretype PKCS12",
         )
-    try:
-        from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - an extra
-        from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
-    except ImportError:
-        subject = f"{path}, which is PKCS12 and not PEM,"
-        raise not_installed("tls", subject, EXIT_USAGE) from None
+    from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - slow to import
+    from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
+
     try:
         return pkcs12.load_pkcs12(content, password.encode() or None), serialization
     except ValueError:

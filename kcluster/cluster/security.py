@@ -96,7 +96,6 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
         raise ArgumentError(
             f"{kind!r} is not a certificate", f"possible are {', '.join(certificates.KINDS)}"
         )
-    certificates.check_installed()
     from kcluster.processes.issuing import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
 
     issue_for_brokers(

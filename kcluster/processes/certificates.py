@@ -9,8 +9,8 @@ their certificate again for new connections (`world/handshakes.py`). So it can b
 they run, also by one that clients must refuse. Users can put a certificate of their own there, with
 its key in the same file or in broker.key.
 
-`certificate_authority.py` makes them, with the package `cryptography`, which not every installation
-has. That happens in a process of its own, because the import takes 140 ms and much memory.
+`issuing.py` makes them, with the package `cryptography`. That happens in a process of its own,
+because the import takes 140 ms and much memory.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster import extras, interpreter
+from kcluster import interpreter
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.listeners import WILDCARDS
 
@@ -120,7 +120,6 @@ def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()
     now = current(directory)
     if (directory / "broker.pem").exists() and (now is None or now.is_good_for(hosts)):
         return
-    check_installed()
     made = subprocess.run(
         interpreter.command(ISSUER, str(directory), " ".join(addresses), *hosts),
         env=interpreter.environment(),
@@ -134,14 +133,3 @@ def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()
         raise UsageError(
             "the certificates of the cluster cannot be made", reason, "kcluster doctor"
         )
-
-
-def check(directory: Path) -> None:
-    """Raises UsageError when there is no certificate, and none can be made."""
-    if not (directory / "broker.pem").exists():
-        check_installed()
-
-
-def check_installed() -> None:
-    """Raises UsageError when `cryptography` is missing."""
-    extras.require("tls", "TLS")

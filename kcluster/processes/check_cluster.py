@@ -57,11 +57,6 @@ def check_cluster(name: str) -> Iterator[Finding]:
 
 def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[Finding]:
     """A start replaces a certificate that is not good, so that counts only while brokers run."""
-    try:
-        certificates.check(directory)
-    except UsageError as error:
-        yield Finding("certificate", WRONG, f"{error.what}; {error.why}", error.hint)
-        return
     now = certificates.current(directory)
     if now is None or not is_running:
         return

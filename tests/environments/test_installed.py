@@ -115,7 +115,7 @@ def oldest() -> list[str]:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     found = []
     for line in project["dependencies"]:
-        match = re.fullmatch(r"([\w.-]+)>=([\w.]+),<[\w.]+ *(;.*)?", line)
+        match = re.fullmatch(r"([\w.-]+)>=([\w.]+)(?:,<[\w.]+)? *(;.*)?", line)
         assert match is not None, line
         found.append(f"{match[1]}=={match[2]} {match[3] or ''}")
     return found
@@ -132,15 +132,10 @@ def test_the_newest_dependencies_work(environment: Environment, wheel: str) -> N
     environment.use()
 
 
-def test_tls_works_with_its_extra_and_is_refused_without_it(
-    environment: Environment, wheel: str
-) -> None:
-    environment.install(wheel)
-    up = "kcluster", "up", "--detach", "--any-port", "--tls"
-    with pytest.raises(AssertionError, match="-m pip install 'cryptography>=42'"):
-        environment.run(*up)
+def test_tls_works_with_the_oldest_cryptography(environment: Environment, wheel: str) -> None:
+    """The extra `tls` is empty, and installers still accept its name."""
     environment.install(f"{wheel}[tls]", "cryptography==42")
-    environment.run(*up)
+    environment.run("kcluster", "up", "--detach", "--any-port", "--tls")
     try:
         ca = json.loads(environment.run("kcluster", "cert", "show", "-o", "json"))["ca"]
         found = json.loads(environment.run("kcluster", "env", "-o", "json"))["env"]

@@ -73,13 +73,6 @@ def test_the_certificate_has_all_hosts_of_the_cluster(monkeypatch: pytest.Monkey
     assert "0.0.0.0" not in found
 
 
-def test_a_missing_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
-    with pytest.raises(UsageError, match="the extra `tls`") as error:
-        certificates.check(tmp_path)
-    assert error.value.hint.endswith(" 'cryptography>=42'")
-
-
 def test_a_certificate_lasts_at_most_825_days_with_its_first_and_last_second(
     tmp_path: Path,
 ) -> None:

@@ -1,17 +1,15 @@
 """Public keys, and the signatures that they check in JSON web tokens.
 
-A signature of RSA with PKCS #1 v1.5, raised to the public exponent, must be exactly the padded
-hash. So it is compared as a whole, and nothing in it is parsed. The package `cryptography` checks
-those of elliptic curves. It is imported with the first of them, and not every installation has it.
+The package `cryptography` verifies the signatures. It is imported for the first signed token,
+because most brokers never see one.
 
-Sources: RFC 7515 (JWS), RFC 7517 (JWK), RFC 7518 (JWA), RFC 8017 section 8.2.2.
+Sources: RFC 7515 (JWS), RFC 7517 (JWK), RFC 7518 (JWA).
 """
 
 from __future__ import annotations
 
 import base64
 import binascii
-import hashlib
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -34,17 +32,16 @@ class Algorithm(msgspec.Struct, frozen=True):
     kind: str
     """The kind of key that it needs: see `Key.kind`."""
     hash: str
-    prefix: bytes = b""
-    """With RSA, what stands before the hash in the padded block."""
+    """The name of its class in `cryptography.hazmat.primitives.hashes`."""
 
 
 ALGORITHMS: Final = {
-    "RS256": Algorithm(RSA, "sha256", bytes.fromhex("3031300d060960864801650304020105000420")),
-    "RS384": Algorithm(RSA, "sha384", bytes.fromhex("3041300d060960864801650304020205000430")),
-    "RS512": Algorithm(RSA, "sha512", bytes.fromhex("3051300d060960864801650304020305000440")),
-    "ES256": Algorithm("P-256", "sha256"),
-    "ES384": Algorithm("P-384", "sha384"),
-    "ES512": Algorithm("P-521", "sha512"),
+    "RS256": Algorithm(RSA, "SHA256"),
+    "RS384": Algorithm(RSA, "SHA384"),
+    "RS512": Algorithm(RSA, "SHA512"),
+    "ES256": Algorithm("P-256", "SHA256"),
+    "ES384": Algorithm("P-384", "SHA384"),
+    "ES512": Algorithm("P-521", "SHA512"),
 }
 
 
@@ -136,47 +133,30 @@ def check_signature(
     if len(signature) not in lengths:
         wanted = " or ".join(map(str, sorted(lengths)))
         raise InvalidToken(f"its signature has {len(signature)} bytes and not {wanted}")
-    check = _is_of_rsa if algorithm.kind == RSA else _is_of_curve
-    if not any(check(content, signature, algorithm, key) for key in fitting):
+    if not any(_is_signed_by(content, signature, algorithm, key) for key in fitting):
         raise InvalidToken("no key of the broker fits its signature")
 
 
-def _is_of_rsa(content: bytes, signature: bytes, algorithm: Algorithm, key: Key) -> bool:
-    modulus, exponent = key.numbers
-    size, number = key.signature_bytes, int.from_bytes(signature, "big")
-    if (
-        modulus.bit_length() not in MODULUS_BITS
-        or exponent.bit_length() > EXPONENT_BITS
-        or len(signature) != size
-        or number >= modulus
-    ):
-        return False
-    hashed = algorithm.prefix + hashlib.new(algorithm.hash, content).digest()
-    padding = b"\xff" * (size - len(hashed) - 3)
-    block = pow(number, exponent, modulus).to_bytes(size, "big")
-    return block == b"\0\1" + padding + b"\0" + hashed
+def _is_signed_by(content: bytes, signature: bytes, algorithm: Algorithm, key: Key) -> bool:
+    from cryptography.exceptions import InvalidSignature  # noqa: PLC0415 - slow to import
+    from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
+    from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils  # noqa: PLC0415
 
-
-def _is_of_curve(content: bytes, signature: bytes, algorithm: Algorithm, key: Key) -> bool:
-    """RFC 7518 section 3.4: the signature is two numbers of the same length."""
+    hash = getattr(hashes, algorithm.hash)()
     try:
-        from cryptography.exceptions import InvalidSignature  # noqa: PLC0415 - an extra
-        from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
-        from cryptography.hazmat.primitives.asymmetric import ec, utils  # noqa: PLC0415
-    except ImportError:
-        raise InvalidToken(
-            "to check it, the broker needs the extra `tls`: `kcluster doctor` prints the command"
-        ) from None
-    curve, hash = {
-        "P-256": (ec.SECP256R1(), hashes.SHA256()),
-        "P-384": (ec.SECP384R1(), hashes.SHA384()),
-        "P-521": (ec.SECP521R1(), hashes.SHA512()),
-    }[key.kind]
-    half = len(signature) // 2
-    r, s = int.from_bytes(signature[:half], "big"), int.from_bytes(signature[half:], "big")
-    try:
-        public = ec.EllipticCurvePublicNumbers(*key.numbers, curve).public_key()
-        public.verify(utils.encode_dss_signature(r, s), content, ec.ECDSA(hash))
-    except (InvalidSignature, ValueError):  # ValueError: the key is not on its curve
+        if key.kind == RSA:
+            modulus, exponent = key.numbers
+            if modulus.bit_length() not in MODULUS_BITS or exponent.bit_length() > EXPONENT_BITS:
+                return False
+            rsa_key = rsa.RSAPublicNumbers(exponent, modulus).public_key()
+            rsa_key.verify(signature, content, padding.PKCS1v15(), hash)
+        else:
+            curve = {"P-256": ec.SECP256R1, "P-384": ec.SECP384R1, "P-521": ec.SECP521R1}[key.kind]
+            # RFC 7518 section 3.4: the signature is two numbers of the same length.
+            half = len(signature) // 2
+            r, s = int.from_bytes(signature[:half], "big"), int.from_bytes(signature[half:], "big")
+            curve_key = ec.EllipticCurvePublicNumbers(*key.numbers, curve()).public_key()
+            curve_key.verify(utils.encode_dss_signature(r, s), content, ec.ECDSA(hash))
+    except (InvalidSignature, ValueError):  # ValueError: the numbers are no valid key
         return False
     return True

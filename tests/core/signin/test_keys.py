@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import sys
 
 import pytest
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from kcluster.core.signin.keys import InvalidToken, check_signature, read_keys
+from kcluster.core.signin.keys import RSA, InvalidToken, Key, check_signature, read_keys
 from tests.core.signin import token_maker as maker
 
 CONTENT = "header.claims"
@@ -67,10 +68,19 @@ def test_a_refusal_says_what_does_not_fit(
         check(signature, algorithm, id)
 
 
-def test_elliptic_curves_need_a_package(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "cryptography.exceptions", None)
-    with pytest.raises(InvalidToken, match="needs the extra `tls`: `kcluster doctor` prints"):
-        check(SIGNATURE)
+@pytest.mark.parametrize("algorithm", ["RS256", "RS384", "RS512"])
+def test_keys_of_rsa_check_signatures_unless_they_are_short(algorithm: str) -> None:
+    hash = getattr(hashes, f"SHA{algorithm[2:]}")()
+
+    def check_with(private: rsa.RSAPrivateKey) -> None:
+        numbers = private.public_key().public_numbers()
+        signature = private.sign(CONTENT.encode(), padding.PKCS1v15(), hash)
+        keys = [Key(RSA, (numbers.n, numbers.e))]
+        check_signature(CONTENT.encode(), signature, algorithm, None, keys)
+
+    check_with(rsa.generate_private_key(65537, 2048))
+    with pytest.raises(InvalidToken, match="no key of the broker fits"):
+        check_with(rsa.generate_private_key(65537, 1024))
 
 
 @pytest.mark.parametrize(
