@@ -37,12 +37,10 @@ class Expired(Timer, msgspec.Struct):
     """Beginning of that bucket, in monotonic ms."""
 
 
-class Waiter:
-    """Base class of everything that waits with a deadline."""
+class Waiter(msgspec.Struct, eq=False, kw_only=True):
+    """Base class of everything that waits with a deadline. A waiter is equal only to itself."""
 
-    __slots__ = ("due_ms",)
-
-    due_ms: int
+    due_ms: int = 0
     """Beginning of the bucket that it is in; 0 when it does not wait."""
 
     def expire(self, turn: Turn) -> None:
@@ -53,14 +51,10 @@ class Waiter:
 class Later(Waiter):
     """Calls a function at its deadline."""
 
-    __slots__ = ("_then",)
-
-    def __init__(self, then: Callable[[Turn], None]) -> None:
-        self.due_ms = 0
-        self._then = then
+    then: Callable[[Turn], None]
 
     def expire(self, turn: Turn) -> None:
-        self._then(turn)
+        self.then(turn)
 
 
 class Deadlines:

@@ -12,10 +12,8 @@ from kcluster.errors import ErrorCode
 
 
 class Patient(Waiter):
-    def __init__(self, told: list[str], name: str = "") -> None:
-        self.due_ms = 0
-        self.told = told
-        self.name = name
+    told: list[str]
+    name: str = ""
 
     def expire(self, turn: Turn) -> None:
         self.told.append(self.name)

@@ -39,20 +39,10 @@ OnPayload = Callable[[Turn, memoryview | None], None]
 
 
 class Unanswered(Waiter):
-    __slots__ = ("broker_id", "correlation", "done", "requests")
-
-    def __init__(
-        self,
-        requests: BusRequests,
-        correlation: int,
-        broker_id: int,
-        done: OnPayload,
-    ) -> None:
-        self.due_ms = 0
-        self.requests = requests
-        self.correlation = correlation
-        self.broker_id = broker_id
-        self.done = done
+    requests: BusRequests
+    correlation: int
+    broker_id: int
+    done: OnPayload
 
     def expire(self, turn: Turn) -> None:
         self.requests.ended(turn, self, None)

@@ -17,6 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
+import msgspec
+
 from kcluster.core.broker.connection import Connection, Gate, OpenRequest
 from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
 from kcluster.model import java_address
@@ -26,6 +28,7 @@ from kcluster.wire.frame import RequestHeader, response_frame
 from kcluster.wire.message import Message, encode_parts
 
 if TYPE_CHECKING:
+    from kcluster.config import Settings
     from kcluster.core.broker.quotas.quotas import Metered
 
 BUS_CLIENT_MS: Final = 10_000
@@ -39,62 +42,46 @@ _LENGTH_PREFIX_BYTES: Final = 4
 NO_BODY: Final = memoryview(b"")
 
 
-class Call:
+class Call(msgspec.Struct, eq=False):
     """One request that has not been answered yet."""
 
-    __slots__ = (
-        "_connections",
-        "begun_ns",
-        "body",
-        "connection",
-        "faulty_answer",
-        "header",
-        "is_withheld",
-        "metered",
-        "mute_ms",
-        "parts",
-        "restriction",
-        "size",
-        "spent_ns",
-        "when_next",
-    )
-
-    def __init__(
-        self,
-        connections: Connections,
-        connection: Connection,
-        header: RequestHeader,
-        body: memoryview,
-    ) -> None:
-        self._connections = connections
-        self.connection = connection
-        self.header = header
-        self.body = body
-        """The encoded request without its header. Only the handler may use it: it is cleared
-        afterwards, so that waiting requests do not keep their frames in memory."""
-        self.parts: list[Part] | None = None
-        """The response frame. None while there is no answer, empty when there will be none."""
-        self.when_next: Callable[[], None] | None = None
-        """Called when all earlier requests of the connection are answered."""
-        self.is_withheld = False
-        """The records of a Fetch were left out, because the client has exceeded its quota."""
-        self.mute_ms = 0
-        """For how long the connection is not read after the answer."""
-        self.faulty_answer: FaultyAnswer | None = None
-        """The fault that its answer meets."""
-        self.restriction: ChangedAnswer | None = None
-        """What ACLs change in its answer."""
-        self.metered: Metered | None = None
-        """The client's quotas, if it has any. Only then do `size`, `begun_ns` and `spent_ns`
-        exist."""
+    _connections: Connections
+    connection: Connection
+    header: RequestHeader
+    body: memoryview
+    """The encoded request without its header. Only the handler may use it: it is cleared
+    afterwards, so that waiting requests do not keep their frames in memory."""
+    parts: list[Part] | None = None
+    """The response frame. None while there is no answer, empty when there will be none."""
+    when_next: Callable[[], None] | None = None
+    """Called when all earlier requests of the connection are answered."""
+    is_withheld: bool = False
+    """The records of a Fetch were left out, because the client has exceeded its quota."""
+    mute_ms: int = 0
+    """For how long the connection is not read after the answer."""
+    faulty_answer: FaultyAnswer | None = None
+    """The fault that its answer meets."""
+    restriction: ChangedAnswer | None = None
+    """What ACLs change in its answer."""
+    metered: Metered | None = None
+    """The client's quotas, if it has any. Only then are the following fields used."""
+    size: int = 0
+    begun_ns: int = 0
+    spent_ns: int = 0
 
     def meter(self, metered: Metered, size: int) -> None:
         """Apply the client's quotas to this request. Call this before it is handled. `size` is that
         of the frame in bytes."""
         self.metered = metered
         self.size = size
-        self.begun_ns = self.spent_ns = 0
         metered.begun(self)
+
+    def fetch_bytes(self, max_bytes: int, settings: Settings) -> int:
+        """Limit the `max_bytes` of a fetch by the broker's setting and the client's quota."""
+        size = min(max_bytes, settings.int("fetch.max.bytes"))
+        if self.metered is not None and self.metered.fetch is not None:
+            return int(min(size, self.metered.fetch.burst))
+        return size
 
     @property
     def needs_response(self) -> bool:

@@ -15,12 +15,9 @@ Then = Callable[[Turn], None]
 
 
 class DelayedAnswer(Waiter):
-    __slots__ = ("answers", "condition", "then")
-
-    def __init__(self, answers: DelayedAnswers, condition: Condition, then: Then) -> None:
-        self.answers = answers
-        self.condition = condition
-        self.then = then
+    answers: DelayedAnswers
+    condition: Condition
+    then: Then
 
     def expire(self, turn: Turn) -> None:
         self.answers.drop(self)

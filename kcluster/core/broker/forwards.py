@@ -78,14 +78,11 @@ def _reason(error: int) -> str:
 
 
 class Pending(Waiter):
-    __slots__ = ("body", "done", "forwards", "message", "sent_ms")
-
-    def __init__(self, forwards: Forwards, message: Forward, body: bytes, done: Done) -> None:
-        self.forwards = forwards
-        self.message = message
-        self.body = body
-        self.done = done
-        self.sent_ms = 0
+    forwards: Forwards
+    message: Forward
+    body: bytes
+    done: Done
+    sent_ms: int = 0
 
     def expire(self, turn: Turn) -> None:
         self.forwards.drop(self.message.correlation)

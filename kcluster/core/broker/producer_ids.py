@@ -26,11 +26,8 @@ WAIT_MS: Final = 5000
 
 
 class WaitingRequest(Waiter):
-    __slots__ = ("done", "ids")
-
-    def __init__(self, ids: ProducerIds, done: OnProducerId) -> None:
-        self.ids = ids
-        self.done = done
+    ids: ProducerIds
+    done: OnProducerId
 
     def expire(self, turn: Turn) -> None:
         self.ids.drop(self)

@@ -53,26 +53,15 @@ class RepeatedProduce(Waiter):
     """A request whose batch is appended, and which waits until it is committed. It takes the place
     of a `Call` in its connection."""
 
-    __slots__ = ("appended", "broker", "connection", "correlation_id", "form", "parts")
-
     when_next = None
     mute_ms = 0
 
-    def __init__(
-        self,
-        broker: Parts,
-        connection: Connection,
-        form: ProduceForm,
-        correlation_id: int,
-        appended: Appended,
-    ) -> None:
-        self.due_ms = 0
-        self.broker = broker
-        self.connection = connection
-        self.form = form
-        self.correlation_id = correlation_id
-        self.appended = appended
-        self.parts: list[Part] | None = None
+    broker: Parts
+    connection: Connection
+    form: ProduceForm
+    correlation_id: int
+    appended: Appended
+    parts: list[Part] | None = None
 
     def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
         if self.parts is not None:

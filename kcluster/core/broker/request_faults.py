@@ -47,12 +47,9 @@ _READING: Final = frozenset({
 class Late(Waiter):
     """A request or an answer that waits until its delay is over, or until its fault is healed."""
 
-    __slots__ = ("faults", "number", "then")
-
-    def __init__(self, faults: RequestFaults, number: int, then: Callable[[Turn], None]) -> None:
-        self.faults = faults
-        self.number = number
-        self.then = then
+    faults: RequestFaults
+    number: int
+    then: Callable[[Turn], None]
 
     def expire(self, turn: Turn) -> None:
         self.faults.late.pop(self, None)

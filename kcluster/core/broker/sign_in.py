@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.purgatory import Deadlines, Waiter
+from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.refusals import Refusals
 from kcluster.core.signin.exchange import (
     Accepted,
@@ -384,17 +384,9 @@ class SignIn:
         address = self.connection.origin.client
         shared.refusals.sign_in(refused.user, address, self._mechanism, refused.why, turn)
         delay_ms = shared.known.settings.int("connection.failed.authentication.delay.ms")
-        shared.deadlines.add(turn, delay_ms, LateRefusal(self, refuse, refused.text))
 
+        def refuse_and_close(later: Turn) -> None:
+            refuse(later, refused.text)
+            shared.connections.close(later, self.connection)
 
-class LateRefusal(Waiter):
-    __slots__ = ("_refuse", "_sign_in", "_text")
-
-    def __init__(self, sign_in: SignIn, refuse: Refuse, text: str) -> None:
-        self._sign_in = sign_in
-        self._refuse = refuse
-        self._text = text
-
-    def expire(self, turn: Turn) -> None:
-        self._refuse(turn, self._text)
-        self._sign_in.shared.connections.close(turn, self._sign_in.connection)
+        shared.deadlines.add(turn, delay_ms, Later(refuse_and_close))

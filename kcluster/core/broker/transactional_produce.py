@@ -18,6 +18,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from kcluster.core.broker.verification import UNCERTAIN
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.errors import ApiError, ErrorCode
@@ -47,29 +49,19 @@ Key = tuple[str, Producer]
 """(transactional id, producer)"""
 
 
-class Waiting:
+class Waiting(msgspec.Struct, eq=False):
     """A Produce request that is not appended yet, and what is known about its partitions."""
 
-    __slots__ = ("adds", "append", "call", "errors", "producer_id", "request", "sequences", "size")
-
-    def __init__(
-        self,
-        call: Call,
-        request: ProduceRequest,
-        append: Append,
-        producer_id: int,
-        sequences: dict[TopicPartition, int],
-    ) -> None:
-        self.call = call
-        self.request = request
-        self.append = append
-        self.producer_id = producer_id
-        self.sequences = sequences
-        """The first sequence number in each partition with a transactional batch."""
-        self.adds = call.header.api_version >= ADDING_VERSION
-        self.errors: dict[TopicPartition, ErrorCode] = {}
-        """See `verification.Verified`."""
-        self.size = 0
+    call: Call
+    request: ProduceRequest
+    append: Append
+    producer_id: int
+    sequences: dict[TopicPartition, int]
+    """The first sequence number in each partition with a transactional batch."""
+    adds: bool
+    errors: dict[TopicPartition, ErrorCode] = {}
+    """See `verification.Verified`."""
+    size: int = 0
 
     def keep(self) -> None:
         """Copy the batches, because the received frame is valid only during its turn."""
@@ -96,7 +88,8 @@ class TransactionalProduce:
         assert request.transactional_id is not None
         producers, sequences = self._transactional(request)
         producer = next(iter(producers), Producer(-1, -1))
-        arrived = Waiting(call, request, append, producer.id, sequences)
+        adds = call.header.api_version >= ADDING_VERSION
+        arrived = Waiting(call, request, append, producer.id, sequences, adds)
         if len(producers) != 1:
             # There is nothing to verify, or the request is refused as by Kafka's ReplicaManager.
             arrived.errors = dict.fromkeys(sequences, ErrorCode.INVALID_PRODUCER_ID_MAPPING)

@@ -50,20 +50,14 @@ class TryAgain(Timer, msgspec.Struct):
 class TransactionalRequest(Waiter):
     """A request for a transactional id, until it is answered."""
 
-    __slots__ = ("_act", "_all", "_answer", "_id", "_is_answered", "_queue", "_until_ms")
-
-    def __init__(
-        self, turn: Turn, all: TransactionalRequests, id: str, act: Act, answer: Answer
-    ) -> None:
-        self.due_ms = 0
-        self._all = all
-        self._id = id
-        self._act = act
-        self._answer = answer
-        self._until_ms = turn.now_ms + BUSY_MS
-        self._is_answered = False
-        self._queue = all.by_id.setdefault(id, deque())
-        """All requests for this id that are not answered yet."""
+    _all: TransactionalRequests
+    _id: str
+    _queue: deque[TransactionalRequest]
+    """All requests for this id that are not answered yet."""
+    _act: Act
+    _answer: Answer
+    _until_ms: int
+    _is_answered: bool = False
 
     def start(self, turn: Turn) -> None:
         self._queue.append(self)
@@ -133,4 +127,5 @@ class TransactionalRequests:
                 error = ErrorCode.INVALID_PRODUCER_EPOCH
             answer(later, error, producer)
 
-        TransactionalRequest(turn, self, id, act, known).start(turn)
+        queue = self.by_id.setdefault(id, deque())
+        TransactionalRequest(self, id, queue, act, known, turn.now_ms + BUSY_MS).start(turn)

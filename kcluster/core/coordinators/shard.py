@@ -94,12 +94,8 @@ class Phase(enum.Enum):
 class WaitingForLoad(Waiter):
     """A request that waits for the shard to be loaded."""
 
-    __slots__ = ("serve", "shard")
-
-    def __init__(self, shard: Shard, serve: Callable[[Turn], None]) -> None:
-        self.due_ms = 0
-        self.shard = shard
-        self.serve = serve
+    shard: Shard
+    serve: Callable[[Turn], None]
 
     def expire(self, turn: Turn) -> None:
         self.shard.waiting.pop(self, None)
@@ -109,11 +105,7 @@ class WaitingForLoad(Waiter):
 class CommitTimeout(Waiter):
     """Limits how long an answer waits until its records are committed."""
 
-    __slots__ = ("done",)
-
-    def __init__(self, done: Done) -> None:
-        self.due_ms = 0
-        self.done: Done | None = done
+    done: Done | None
 
     def expire(self, turn: Turn) -> None:
         self.end(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)

@@ -20,6 +20,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.core.broker import leadership
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -48,15 +50,13 @@ UNKNOWN: Final = -1
 class DelayedDeletion(Waiter):
     """A request that has moved the log start here, and waits until the followers have, too."""
 
-    __slots__ = ("broker", "call", "open", "response")
-
-    def __init__(self, broker: Parts, call: Call, response: DeleteRecordsResponse) -> None:
-        self.due_ms = 0
-        self.broker = broker
-        self.call = call
-        self.response = response
-        self.open: dict[int, tuple[DeleteRecordsPartitionResult, Replica]] = {}
-        """The partitions that still wait, by their index in the queues."""
+    broker: Parts
+    call: Call
+    response: DeleteRecordsResponse
+    open: dict[int, tuple[DeleteRecordsPartitionResult, Replica]] = msgspec.field(
+        default_factory=dict
+    )
+    """The partitions that still wait, by their index in the queues."""
 
     def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
         waiting = self.open.pop(index, None)

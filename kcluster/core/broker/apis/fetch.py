@@ -48,6 +48,7 @@ from kcluster.wire.messages.fetch import (
     FetchPartition,
     FetchRequest,
     FetchResponse,
+    FetchTopic,
     LeaderIdAndEpoch,
     NodeEndpoint,
     PartitionData,
@@ -75,50 +76,30 @@ _FINAL_EPOCH: Final = -1
 class DelayedFetch(Waiter):
     """A fetch that found less than `min_bytes`, and reads again when a high watermark rises."""
 
-    __slots__ = (
-        "broker",
-        "call",
-        "is_done",
-        "is_late",
-        "is_old",
-        "max_bytes",
-        "may_follow",
-        "rack",
-        "request",
-        "roles",
-        "targets",
-    )
+    broker: Parts
+    call: Call
+    request: FetchRequest
+    max_bytes: int = 0
+    roles: Sequence[LeaderState | FollowerState] = ()
+    """The partitions' leader or follower states whose `fetches` contain this fetch."""
+    is_done: bool = False
+    is_late: bool = False
+    """The fetch could be answered, but an earlier request of its connection has no answer yet."""
+    rack: str = ""
+    """The rack in which to look for a follower; empty when the leader serves the fetch."""
+    targets: Sequence[tuple[str | None, FetchTopic]] = ()
+    """(topic name, its part of the request); the name is None when the topic id is unknown."""
 
-    def __init__(self, broker: Parts, call: Call, request: FetchRequest) -> None:
-        self.due_ms = 0
-        self.broker = broker
-        self.call = call
-        self.request = request
-        self.max_bytes = min(request.max_bytes, broker.known.settings.int("fetch.max.bytes"))
-        if call.metered is not None and call.metered.fetch is not None:
-            self.max_bytes = int(min(self.max_bytes, call.metered.fetch.burst))
-        self.roles: Sequence[LeaderState | FollowerState] = ()
-        """The partitions' leader or follower states whose `fetches` contain this fetch."""
-        self.is_done = False
-        self.is_late = False
-        """The fetch could be answered, but an earlier request of its connection has no answer
-        yet."""
-        self.is_old = call.header.api_version < KNOWS_STORAGE_ERROR
-        self.may_follow = call.header.api_version >= FOLLOWERS_READ
-        """The client's version allows it to read from a follower."""
-        self.rack = request.rack_id
-        """The rack in which to look for a follower; empty when the leader serves the fetch."""
-        if (
-            self.rack
-            and broker.known.settings.text("replica.selector.class") != RACK_AWARE_SELECTOR
-        ):
-            self.rack = ""
-        names = broker.known.image.topic_names
-        by_id = call.header.api_version >= 13
+    def __post_init__(self) -> None:
+        request, settings = self.request, self.broker.known.settings
+        self.max_bytes = self.call.fetch_bytes(request.max_bytes, settings)
+        if request.rack_id and settings.text("replica.selector.class") == RACK_AWARE_SELECTOR:
+            self.rack = request.rack_id
+        names = self.broker.known.image.topic_names
+        by_id = self.call.header.api_version >= 13
         self.targets = [
             (names.get(topic.topic_id) if by_id else topic.topic, topic) for topic in request.topics
         ]
-        """(topic name, its part of the request); the name is None when the topic id is unknown."""
         _drop_repetitions(request)
 
     def leaders_at_end(self) -> list[LeaderState]:
@@ -263,7 +244,8 @@ class Reading:
         except ApiError as error:
             self.has_news = True
             part.error_code = error.code
-            if error.code == ErrorCode.KAFKA_STORAGE_ERROR and self._fetch.is_old:
+            is_old = self._fetch.call.header.api_version < KNOWS_STORAGE_ERROR
+            if error.code == ErrorCode.KAFKA_STORAGE_ERROR and is_old:
                 part.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             part.aborted_transactions = [] if error.code in _NOT_HERE else None
             if error.code in leadership.MOVED and name is not None:
@@ -308,7 +290,7 @@ class Reading:
         """Read as a follower: below the high watermark that it knows, its log equals the
         leader's."""
         follower = replica.follower
-        if follower is None or not self._fetch.may_follow:
+        if follower is None or self._fetch.call.header.api_version < FOLLOWERS_READ:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         log = replica.log
         high_watermark = log.high_watermark

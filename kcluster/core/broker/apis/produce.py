@@ -31,6 +31,8 @@ import functools
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.core.broker import leadership
 from kcluster.core.broker.addresses import endpoints
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -68,19 +70,15 @@ _ATTRIBUTES_LOW_BYTE: Final = 22
 class DelayedProduce(Waiter):
     """A Produce request whose batches are appended, and which waits for the outcome of each."""
 
-    __slots__ = ("broker", "call", "is_done", "open", "parts", "response")
-
-    def __init__(self, broker: Parts, call: Call, response: ProduceResponse) -> None:
-        self.due_ms = 0
-        self.broker = broker
-        self.call = call
-        self.response = response
-        self.parts: list[PartitionProduceResponse | None] = []
-        """The responses of partitions that wait, by their index in the queues; None once the
-        outcome is known."""
-        self.open = 0
-        """How many partitions still wait."""
-        self.is_done = False
+    broker: Parts
+    call: Call
+    response: ProduceResponse
+    parts: list[PartitionProduceResponse | None] = msgspec.field(default_factory=list)
+    """The responses of partitions that wait, by their index in the queues; None once the
+    outcome is known."""
+    open: int = 0
+    """How many partitions still wait."""
+    is_done: bool = False
 
     def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
         if self.is_done:

@@ -10,11 +10,12 @@ COORDINATOR_NOT_AVAILABLE (ShareFetchCollector). Such a partition is answered wi
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.shares import acknowledging
 from kcluster.core.broker.shares.fetching import DelayedShareFetch, Outcome
 from kcluster.core.broker.shares.responses import PartitionAnswers
+from kcluster.core.broker.shares.selection import Wanted
 from kcluster.core.broker.shares.sessions import CLOSES, OPENS, Session
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.share_fetch import (
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.parts import Parts
     from kcluster.core.turn import Turn
+
+RECORD_LIMIT: Final = 1
+"""The acquire mode in which `max_records` is never exceeded (KIP-1206)."""
 
 
 def handle(broker: Parts, call: Call, request: ShareFetchRequest, turn: Turn) -> None:
@@ -58,7 +62,10 @@ def handle(broker: Parts, call: Call, request: ShareFetchRequest, turn: Turn) ->
         call.answer(later, _response(broker, call, session, outcome, is_full=epoch == OPENS))
 
     may_read = broker.may_read(call, turn)
-    fetch = DelayedShareFetch(shares, session, call, request, may_read, respond)
+    size = call.fetch_bytes(request.max_bytes, broker.known.settings)
+    is_strict = request.share_acquire_mode == RECORD_LIMIT
+    wanted = Wanted(request.max_records if size > 0 else 0, size, is_strict, True)
+    fetch = DelayedShareFetch(shares, session, call, wanted, request.min_bytes, may_read, respond)
     if epoch != CLOSES and not request.is_renew_ack:
         session.replace_fetch(fetch)
         fetch.wait(turn, request.max_wait_ms)

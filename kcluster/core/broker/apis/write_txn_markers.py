@@ -16,6 +16,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.core.broker import leadership
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.log import ages
@@ -44,15 +46,11 @@ TIMEOUT_MS: Final = 30_000
 class DelayedMarkers(Waiter):
     """A request whose markers are appended, and which waits until they are committed."""
 
-    __slots__ = ("broker", "call", "open", "response")
-
-    def __init__(self, broker: Parts, call: Call, response: WriteTxnMarkersResponse) -> None:
-        self.due_ms = 0
-        self.broker = broker
-        self.call = call
-        self.response = response
-        self.open: dict[int, WritableTxnMarkerPartitionResult] = {}
-        """The results that are not known yet, by their index in the queues."""
+    broker: Parts
+    call: Call
+    response: WriteTxnMarkersResponse
+    open: dict[int, WritableTxnMarkerPartitionResult] = msgspec.field(default_factory=dict)
+    """The results that are not known yet, by their index in the queues."""
 
     def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
         part = self.open.pop(index, None)

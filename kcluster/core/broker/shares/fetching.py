@@ -11,7 +11,9 @@ ends with the first failure, after which that partition delivers nothing until i
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
 
 from kcluster.core.broker.shares.selection import Wanted
 from kcluster.core.coordinators.groups.consumer.member import Part
@@ -28,10 +30,6 @@ if TYPE_CHECKING:
     from kcluster.core.broker.shares.sessions import Session
     from kcluster.core.broker.shares.shares import Shares
     from kcluster.core.turn import Turn
-    from kcluster.wire.messages.share_fetch import ShareFetchRequest
-
-RECORD_LIMIT: Final = 1
-"""The acquire mode in which `max_records` is never exceeded (KIP-1206)."""
 
 
 class Outcome(NamedTuple):
@@ -41,39 +39,27 @@ class Outcome(NamedTuple):
 
 
 class DelayedShareFetch(Waiter):
-    def __init__(
-        self,
-        shares: Shares,
-        session: Session,
-        call: Call,
-        request: ShareFetchRequest,
-        may_read: Callable[[str], bool],
-        respond: Callable[[Turn, Outcome], None],
-    ) -> None:
-        self.due_ms = 0
-        self._shares = shares
-        self._context = shares.context
-        self._session = session
-        self._call = call
-        self._may_read = may_read
-        self._respond = respond
-        size = min(request.max_bytes, shares.known.settings.int("fetch.max.bytes"))
-        if call.metered is not None and call.metered.fetch is not None:
-            size = int(min(size, call.metered.fetch.burst))
-        is_strict = request.share_acquire_mode == RECORD_LIMIT
-        self._wanted = Wanted(request.max_records if size > 0 else 0, size, is_strict, True)
-        self._min_bytes = request.min_bytes
-        self._arrived = next(self._context.moments)
-        self._acknowledged: Results | None = None
-        self._watched: set[SharePartition] = set()
-        self._is_late = True
-        """The fetch does not wait for new records."""
-        self._is_done = False
+    _shares: Shares
+    _session: Session
+    _call: Call
+    _wanted: Wanted
+    _min_bytes: int
+    _may_read: Callable[[str], bool]
+    _respond: Callable[[Turn, Outcome], None]
+    _arrived: int = 0
+    _acknowledged: Results | None = None
+    _watched: set[SharePartition] = msgspec.field(default_factory=set)
+    _is_late: bool = True
+    """The fetch does not wait for new records."""
+    _is_done: bool = False
+
+    def __post_init__(self) -> None:
+        self._arrived = next(self._shares.context.moments)
 
     def wait(self, turn: Turn, wait_ms: int) -> None:
-        if wait_ms > 0 and not self._context.deadlines.is_full:
+        if wait_ms > 0 and not self._shares.context.deadlines.is_full:
             self._is_late = False
-            self._context.deadlines.add(turn, wait_ms, self)
+            self._shares.context.deadlines.add(turn, wait_ms, self)
 
     def acknowledged(self, turn: Turn, results: Results) -> None:
         self._acknowledged = results
@@ -88,7 +74,7 @@ class DelayedShareFetch(Waiter):
         self.hurry()
 
     def wake(self) -> None:
-        self._context.unsettled.wake(self)
+        self._shares.context.unsettled.wake(self)
 
     def retry(self, turn: Turn) -> None:
         if self._is_done:
@@ -135,7 +121,7 @@ class DelayedShareFetch(Waiter):
                 errors[part] = error
                 continue
             except CorruptLogError as error:
-                errors[part] = self._context.unsettled.damaged(replica, error)
+                errors[part] = self._shares.context.unsettled.damaged(replica, error)
                 continue
             self._watch(partition)
             if partition.is_confirmed(self._arrived):
@@ -185,7 +171,7 @@ class DelayedShareFetch(Waiter):
             try:
                 delivery = partition.acquire(session, free, wanted, turn)
             except CorruptLogError as error:
-                errors[part] = self._context.unsettled.damaged(partition.replica, error)
+                errors[part] = self._shares.context.unsettled.damaged(partition.replica, error)
                 continue
             if delivery.records:
                 deliveries[part] = delivery
@@ -195,12 +181,12 @@ class DelayedShareFetch(Waiter):
                 session.partitions[part] = session.partitions.pop(part)
             else:
                 # It has only skipped records. Other requests are served before it skips more.
-                self._arrived = next(self._context.moments)
+                self._arrived = next(self._shares.context.moments)
         return deliveries
 
     def _end(self) -> None:
         self._is_done = True
-        self._context.deadlines.remove(self)
+        self._shares.context.deadlines.remove(self)
         if self._session.fetch is self:
             self._session.fetch = None
         for partition in self._watched:

@@ -42,18 +42,12 @@ class Holder:
 class Lock(Waiter):
     """The lock of the records of one partition that a member has acquired or renewed together."""
 
-    __slots__ = ("give_back", "holder", "records", "until_ms")
-
-    def __init__(
-        self, holder: Holder, until_ms: int, give_back: Callable[[Lock, str, Turn], None]
-    ) -> None:
-        self.due_ms = 0
-        self.holder = holder
-        self.until_ms = until_ms
-        self.give_back = give_back
-        """Ends the lock, for a cause of `traces.Returned`."""
-        self.records = 0
-        """How many records it still locks."""
+    holder: Holder
+    until_ms: int
+    give_back: Callable[[Lock, str, Turn], None]
+    """Ends the lock, for a cause of `traces.Returned`."""
+    records: int = 0
+    """How many records it still locks."""
 
     def expire(self, turn: Turn) -> None:
         self.give_back(self, Returned.LOCK_EXPIRED, turn)

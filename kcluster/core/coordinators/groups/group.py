@@ -102,69 +102,35 @@ class MemberShard(Protocol):
 class Member(Waiter):
     """One member. As a `Waiter`, it has a deadline, at which its session expires."""
 
-    __slots__ = (
-        "assignment",
-        "client_host",
-        "client_id",
-        "group",
-        "heard_ms",
-        "heartbeat_at_ms",
-        "heartbeat_ms",
-        "id",
-        "instance_id",
-        "is_absent",
-        "is_new",
-        "join",
-        "protocols",
-        "reads",
-        "rebalance_timeout_ms",
-        "session_timeout_ms",
-        "shard",
-        "sync",
-    )
-
-    def __init__(
-        self,
-        shard: MemberShard,
-        group: Group,
-        id: str,
-        instance_id: str | None,
-        client_id: str,
-        client_host: str,
-        session_timeout_ms: int,
-        rebalance_timeout_ms: int,
-        protocols: Protocols,
-    ) -> None:
-        self.due_ms = 0
-        self.shard = shard
-        self.group = group
-        self.id = id
-        self.instance_id = instance_id
-        """Only a static member has one. It identifies the member after a restart (KIP-345)."""
-        self.client_id = client_id
-        self.client_host = client_host
-        self.session_timeout_ms = session_timeout_ms
-        self.rebalance_timeout_ms = rebalance_timeout_ms
-        self.protocols = protocols
-        self.assignment = b""
-        self.join: AnswerJoin | None = None
-        """Answers its JoinGroup request, which waits for the end of the rebalance."""
-        self.sync: AnswerSync | None = None
-        """Answers its SyncGroup request, which waits for the leader's assignment."""
-        self.heartbeat_at_ms = 0
-        """When its last heartbeat arrived; 0 before the first."""
-        self.heartbeat_ms = 0
-        """The time between its last two heartbeats; 0 when it is not known."""
-        self.is_new = False
-        """Its first JoinGroup is not answered yet. It sends no heartbeats until then, so the member
-        is removed after `NEW_MEMBER_JOIN_MS` in case its client has gone."""
-        self.heard_ms = 0
-        """When its session was last renewed."""
-        self.is_absent = False
-        """It is static, and has not joined for this generation."""
-        self.reads: set[TopicPartition] | None = None
-        """The partitions that it goes on reading during a rebalance. None when it reads those of
-        `assignment`."""
+    shard: MemberShard
+    group: Group
+    id: str
+    instance_id: str | None
+    """Only a static member has one. It identifies the member after a restart (KIP-345)."""
+    client_id: str
+    client_host: str
+    session_timeout_ms: int
+    rebalance_timeout_ms: int
+    protocols: Protocols
+    assignment: bytes = b""
+    join: AnswerJoin | None = None
+    """Answers its JoinGroup request, which waits for the end of the rebalance."""
+    sync: AnswerSync | None = None
+    """Answers its SyncGroup request, which waits for the leader's assignment."""
+    heartbeat_at_ms: int = 0
+    """When its last heartbeat arrived; 0 before the first."""
+    heartbeat_ms: int = 0
+    """The time between its last two heartbeats; 0 when it is not known."""
+    is_new: bool = False
+    """Its first JoinGroup is not answered yet. It sends no heartbeats until then, so the member
+    is removed after `NEW_MEMBER_JOIN_MS` in case its client has gone."""
+    heard_ms: int = 0
+    """When its session was last renewed."""
+    is_absent: bool = False
+    """It is static, and has not joined for this generation."""
+    reads: set[TopicPartition] | None = None
+    """The partitions that it goes on reading during a rebalance. None when it reads those of
+    `assignment`."""
 
     def supports(self, protocol: str | None) -> bool:
         return any(name == protocol for name, _ in self.protocols)
@@ -227,13 +193,9 @@ class PendingMember(Waiter):
     """A member id that was sent with MEMBER_ID_REQUIRED. The client has not joined with it yet
     (KIP-394)."""
 
-    __slots__ = ("group", "id", "shard")
-
-    def __init__(self, shard: MemberShard, group: Group, id: str) -> None:
-        self.due_ms = 0
-        self.shard = shard
-        self.group = group
-        self.id = id
+    shard: MemberShard
+    group: Group
+    id: str
 
     def expire(self, turn: Turn) -> None:
         self.shard.pending_member_expired(self, turn)

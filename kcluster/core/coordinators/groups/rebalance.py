@@ -43,15 +43,12 @@ if TYPE_CHECKING:
 class JoinDue(Waiter):
     """Ends the join phase after the rebalance timeout, or the initial wait for more members."""
 
-    __slots__ = ("ends_ms", "group", "seen", "shard")
-
-    def __init__(self, shard: GroupTable, group: Group, ends_ms: int = 0) -> None:
-        self.due_ms = 0
-        self.shard = shard
-        self.group = group
-        self.ends_ms = ends_ms
-        """When the initial join phase ends at the latest, even if more members are joining."""
-        self.seen = len(group.members)
+    shard: GroupTable
+    group: Group
+    ends_ms: int = 0
+    """When the initial join phase ends at the latest, even if more members are joining."""
+    seen: int = 0
+    """How many members the group had when the initial wait began."""
 
     def expire(self, turn: Turn) -> None:
         group = self.group
@@ -69,12 +66,8 @@ class JoinDue(Waiter):
 class SyncDue(Waiter):
     """Removes members that have not sent SyncGroup in time."""
 
-    __slots__ = ("group", "shard")
-
-    def __init__(self, shard: GroupTable, group: Group) -> None:
-        self.due_ms = 0
-        self.shard = shard
-        self.group = group
+    shard: GroupTable
+    group: Group
 
     def expire(self, turn: Turn) -> None:
         group = self.group
@@ -213,7 +206,7 @@ def _rebalance(shard: GroupTable, group: Group, turn: Turn, cause: str) -> None:
 
 def _wait_for_more(shard: GroupTable, group: Group, turn: Turn, ends_ms: int) -> None:
     wait_ms = min(shard.settings.initial_rebalance_delay_ms, max(ends_ms - turn.now_ms, 0))
-    _arm(shard, group, turn, wait_ms, JoinDue(shard, group, ends_ms))
+    _arm(shard, group, turn, wait_ms, JoinDue(shard, group, ends_ms, len(group.members)))
 
 
 def join_if_complete(shard: GroupTable, group: Group, turn: Turn) -> None:

@@ -16,7 +16,7 @@ from typing import Final
 
 from kcluster.core.coordinators.transactions.transaction import State, Transaction
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.purgatory import Deadlines, Waiter
+from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition, by_topic
@@ -52,17 +52,6 @@ class Decided:
         """The partitions in requests that are not answered yet."""
 
 
-class Retry(Waiter):
-    __slots__ = ("markers",)
-
-    def __init__(self, markers: Markers) -> None:
-        self.due_ms = 0
-        self.markers = markers
-
-    def expire(self, turn: Turn) -> None:
-        self.markers.retry(turn)
-
-
 class Markers:
     def __init__(
         self,
@@ -84,7 +73,7 @@ class Markers:
         self._due: dict[Decided, None] = {}
         self._later: dict[Decided, None] = {}
         """These wait for the next attempt."""
-        self._retry = Retry(self)
+        self._retry = Later(self.retry)
         self._requests = 0
         self._is_closed = False
 

@@ -64,22 +64,19 @@ class TransactionSettings(msgspec.Struct, frozen=True):
     """How long an id is kept that no producer uses."""
 
 
-class Entry:
+class Entry(msgspec.Struct, eq=False):
     """A transactional id."""
 
-    __slots__ = ("deadline_ms", "end_offset", "has_next", "transaction", "waiting")
-
-    def __init__(self, transaction: Transaction) -> None:
-        self.transaction = transaction
-        self.end_offset = 0
-        """The end (exclusive) of its last record."""
-        self.deadline_ms = 0
-        """When the ongoing transaction is aborted, by `_passed_ms`."""
-        self.has_next = False
-        """Whether the producer has tried to add partitions to its next transaction. It then knows
-        the outcome of the last one."""
-        self.waiting: Callable[[Turn], None] | None = None
-        """See `TransactionShard.when_idle`."""
+    transaction: Transaction
+    end_offset: int = 0
+    """The end (exclusive) of its last record."""
+    deadline_ms: int = 0
+    """When the ongoing transaction is aborted, by `_passed_ms`."""
+    has_next: bool = False
+    """Whether the producer has tried to add partitions to its next transaction. It then knows
+    the outcome of the last one."""
+    waiting: Callable[[Turn], None] | None = None
+    """See `TransactionShard.when_idle`."""
 
     def wake(self, turn: Turn) -> None:
         tell, self.waiting = self.waiting, None

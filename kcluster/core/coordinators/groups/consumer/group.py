@@ -73,18 +73,12 @@ class ClockShard(Protocol):
 class Clock(Waiter):
     """A deadline for a member of a consumer group. `clocks.py` starts and stops it."""
 
-    __slots__ = ("epoch", "group", "kind", "member_id", "shard")
-
-    def __init__(
-        self, shard: ClockShard, group: ConsumerGroup, member_id: str, kind: ClockKind, epoch: int
-    ) -> None:
-        self.due_ms = 0
-        self.shard = shard
-        self.group = group
-        self.member_id = member_id
-        self.kind = kind
-        self.epoch = epoch
-        """The deadline applies only while the member has this epoch; ANY_EPOCH means always."""
+    shard: ClockShard
+    group: ConsumerGroup
+    member_id: str
+    kind: ClockKind
+    epoch: int
+    """The deadline applies only while the member has this epoch; ANY_EPOCH means always."""
 
     def expire(self, turn: Turn) -> None:
         if self.group.clocks.get((self.member_id, self.kind)) is self:
