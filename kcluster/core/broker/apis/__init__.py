@@ -18,6 +18,7 @@ import importlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from kcluster.core.broker.forwards import forward
 from kcluster.wire.apis import APIS
 
 if TYPE_CHECKING:
@@ -38,3 +39,8 @@ def handler_of(api_key: int) -> Handler:
         module = importlib.import_module(f"{__name__}.{APIS[api_key].module}")
         handler = _found[api_key] = module.handle
     return handler
+
+
+def forward_to_controller(broker: Parts, call: Call, request: Message, turn: Turn) -> None:
+    """The handler of each API whose requests only the controller decides."""
+    forward(broker.forwards, call, request, turn)

@@ -5,20 +5,6 @@ that the request does not name. Older clients still use it. The controller decid
 `core/controller/apis/alter_configs.py`.
 """
 
-from __future__ import annotations
+from kcluster.core.broker.apis import forward_to_controller
 
-from typing import TYPE_CHECKING
-
-from kcluster.core.broker.forwards import forward
-from kcluster.wire.messages.alter_configs import (
-    AlterConfigsRequest,
-)
-
-if TYPE_CHECKING:
-    from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
-    from kcluster.core.turn import Turn
-
-
-def handle(broker: Parts, call: Call, request: AlterConfigsRequest, turn: Turn) -> None:
-    forward(broker.forwards, call, request, turn)
+handle = forward_to_controller

@@ -3,20 +3,6 @@
 Versions 0-3. The controller decides: see `core/controller/apis/create_partitions.py`.
 """
 
-from __future__ import annotations
+from kcluster.core.broker.apis import forward_to_controller
 
-from typing import TYPE_CHECKING
-
-from kcluster.core.broker.forwards import forward
-from kcluster.wire.messages.create_partitions import (
-    CreatePartitionsRequest,
-)
-
-if TYPE_CHECKING:
-    from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
-    from kcluster.core.turn import Turn
-
-
-def handle(broker: Parts, call: Call, request: CreatePartitionsRequest, turn: Turn) -> None:
-    forward(broker.forwards, call, request, turn)
+handle = forward_to_controller

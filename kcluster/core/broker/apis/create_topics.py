@@ -4,20 +4,6 @@ Versions 2-7. Version 5 returns the settings of each new topic (KIP-525), 7 its 
 decides: see `core/controller/apis/create_topics.py`.
 """
 
-from __future__ import annotations
+from kcluster.core.broker.apis import forward_to_controller
 
-from typing import TYPE_CHECKING
-
-from kcluster.core.broker.forwards import forward
-from kcluster.wire.messages.create_topics import (
-    CreateTopicsRequest,
-)
-
-if TYPE_CHECKING:
-    from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
-    from kcluster.core.turn import Turn
-
-
-def handle(broker: Parts, call: Call, request: CreateTopicsRequest, turn: Turn) -> None:
-    forward(broker.forwards, call, request, turn)
+handle = forward_to_controller

@@ -3,20 +3,6 @@
 Versions 1-6. The controller decides: see `core/controller/apis/delete_topics.py`.
 """
 
-from __future__ import annotations
+from kcluster.core.broker.apis import forward_to_controller
 
-from typing import TYPE_CHECKING
-
-from kcluster.core.broker.forwards import forward
-from kcluster.wire.messages.delete_topics import (
-    DeleteTopicsRequest,
-)
-
-if TYPE_CHECKING:
-    from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
-    from kcluster.core.turn import Turn
-
-
-def handle(broker: Parts, call: Call, request: DeleteTopicsRequest, turn: Turn) -> None:
-    forward(broker.forwards, call, request, turn)
+handle = forward_to_controller

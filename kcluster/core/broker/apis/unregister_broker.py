@@ -4,20 +4,6 @@ Version 0. A broker that runs or still has replicas is refused, where Kafka remo
 controller decides: see `core/controller/apis/unregister_broker.py`.
 """
 
-from __future__ import annotations
+from kcluster.core.broker.apis import forward_to_controller
 
-from typing import TYPE_CHECKING
-
-from kcluster.core.broker.forwards import forward
-from kcluster.wire.messages.unregister_broker import (
-    UnregisterBrokerRequest,
-)
-
-if TYPE_CHECKING:
-    from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
-    from kcluster.core.turn import Turn
-
-
-def handle(broker: Parts, call: Call, request: UnregisterBrokerRequest, turn: Turn) -> None:
-    forward(broker.forwards, call, request, turn)
+handle = forward_to_controller
