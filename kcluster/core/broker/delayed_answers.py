@@ -1,14 +1,18 @@
-"""Answers that wait until the metadata has changed: a topic has appeared, an election has ended.
-
-See REP-9.
-"""
+"""Responses that wait: for a change of the metadata, such as a new topic or the end of an election
+(REP-9), or until several partitions have reached an offset."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
+from kcluster.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.wire.message import Message
 
 Condition = Callable[[], bool]
 Then = Callable[[Turn], None]
@@ -52,3 +56,40 @@ class DelayedAnswers:
                 self.drop(answer)
                 self._deadlines.remove(answer)
                 answer.then(turn)
+
+
+class DelayedResults(Waiter):
+    """A response with a result for each partition, which waits in their `OffsetQueue`s."""
+
+    deadlines: Deadlines
+    call: Call
+    response: Message
+    open: dict[int, Any]
+    """The results whose `error_code` is not known yet, by their index in the queues."""
+
+    def add(self, result: Any) -> int:
+        """Wait for a further partition, and return its index. Call this before `wait`."""
+        index = len(self.open)
+        self.open[index] = result
+        return index
+
+    def wait(self, turn: Turn, timeout_ms: int) -> None:
+        """Send the response when all results are known, or after `timeout_ms`."""
+        if not self.open or self.deadlines.is_full:
+            self.expire(turn)
+        else:
+            self.deadlines.add(turn, timeout_ms, self)
+
+    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+        # After a timeout, the entries stay in the queues until their offset is reached.
+        if index in self.open:
+            self.open.pop(index).error_code = error
+            if not self.open:
+                self.deadlines.remove(self)
+                self.call.answer(turn, self.response)
+
+    def expire(self, turn: Turn) -> None:
+        for result in self.open.values():
+            result.error_code = ErrorCode.REQUEST_TIMED_OUT
+        self.open.clear()
+        self.call.answer(turn, self.response)

@@ -20,12 +20,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from kcluster.core.broker import leadership
+from kcluster.core.broker.delayed_answers import DelayedResults
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
-from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_EPOCH
 from kcluster.wire.messages.delete_records import (
@@ -38,6 +36,7 @@ from kcluster.wire.messages.delete_records import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.known import Known
     from kcluster.core.broker.parts import Parts
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
@@ -47,46 +46,25 @@ UNKNOWN: Final = -1
 """The low watermark in the response for a partition in which nothing was deleted."""
 
 
-class DelayedDeletion(Waiter):
+class DelayedDeletion(DelayedResults):
     """A request that has moved the log start here, and waits until the followers have, too."""
 
-    broker: Parts
-    call: Call
-    response: DeleteRecordsResponse
-    open: dict[int, tuple[DeleteRecordsPartitionResult, Replica]] = msgspec.field(
-        default_factory=dict
-    )
-    """The partitions that still wait, by their index in the queues."""
+    known: Known
+    replicas: list[Replica]
+    """The replica of each result, by its index in the queues."""
 
     def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
-        waiting = self.open.pop(index, None)
-        if waiting is None:
-            # The request has timed out. Its entries stay in the queues until their offset is
-            # reached, which is now.
-            return
-        part, replica = waiting
-        part.error_code = error
-        if replica.leader is not None and not error:
-            part.low_watermark = replica.leader.low_watermark(
-                replica.log.log_start_offset, self.broker.known.image.is_alive
+        replica = self.replicas[index]
+        if index in self.open and replica.leader is not None and not error:
+            self.open[index].low_watermark = replica.leader.low_watermark(
+                replica.log.log_start_offset, self.known.image.is_alive
             )
-        if not self.open:
-            self.broker.deadlines.remove(self)
-            self.call.answer(turn, self.response)
-
-    def expire(self, turn: Turn) -> None:
-        for part, _ in self.open.values():
-            part.error_code = ErrorCode.REQUEST_TIMED_OUT
-        self.open.clear()
-        self.call.answer(turn, self.response)
+        super().reached(turn, index, error)
 
 
-def handle(
-    broker: Parts, call: Call, request: DeleteRecordsRequest, turn: Turn
-) -> DeleteRecordsResponse | None:
+def handle(broker: Parts, call: Call, request: DeleteRecordsRequest, turn: Turn) -> None:
     response = DeleteRecordsResponse(topics=[])
-    delayed = DelayedDeletion(broker, call, response)
-    count = 0
+    delayed = DelayedDeletion(broker.deadlines, call, response, {}, broker.known, [])
     for topic in request.topics:
         result = DeleteRecordsTopicResult(name=topic.name, partitions=[])
         response.topics.append(result)
@@ -96,17 +74,10 @@ def handle(
             )
             result.partitions.append(part)
             try:
-                _delete(broker, topic.name, wanted, part, delayed, count, turn)
-                count += 1
+                _delete(broker, topic.name, wanted, part, delayed, turn)
             except ApiError as error:
                 part.error_code = error.code
-    if not delayed.open:
-        return response
-    if broker.deadlines.is_full:
-        delayed.expire(turn)
-    else:
-        broker.deadlines.add(turn, max(request.timeout_ms, 0), delayed)
-    return None
+    delayed.wait(turn, request.timeout_ms)
 
 
 def _delete(
@@ -115,7 +86,6 @@ def _delete(
     wanted: DeleteRecordsPartition,
     part: DeleteRecordsPartitionResult,
     delayed: DelayedDeletion,
-    index: int,
     turn: Turn,
 ) -> None:
     """Move the log start, and wait in the partition's queue until the followers have done so."""
@@ -134,7 +104,7 @@ def _delete(
         # The high watermark of a new leader may still be lower than its predecessor's (INV-5).
         raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
     replica.log.advance_log_start(turn, offset)
-    delayed.open[index] = part, replica
-    leader.deletions.add(offset, delayed, index)
+    delayed.replicas.append(replica)
+    leader.deletions.add(offset, delayed, delayed.add(part))
     # `settle` answers the request, in this same turn when there is no other running replica.
     broker.unsettled.mark_dirty(replica)

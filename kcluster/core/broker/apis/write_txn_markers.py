@@ -16,12 +16,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from kcluster.core.broker import leadership
+from kcluster.core.broker.delayed_answers import DelayedResults
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.log import ages
-from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.wire.markers import Marker, build_marker
@@ -37,45 +35,16 @@ from kcluster.wire.messages.write_txn_markers import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.parts import Parts
+    from kcluster.core.replication.leader import LeaderState
     from kcluster.core.turn import Turn
 
 TIMEOUT_MS: Final = 30_000
 """How long a marker may take to be committed. It is the default of Kafka's `request.timeout.ms`."""
 
 
-class DelayedMarkers(Waiter):
-    """A request whose markers are appended, and which waits until they are committed."""
-
-    broker: Parts
-    call: Call
-    response: WriteTxnMarkersResponse
-    open: dict[int, WritableTxnMarkerPartitionResult] = msgspec.field(default_factory=dict)
-    """The results that are not known yet, by their index in the queues."""
-
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
-        part = self.open.pop(index, None)
-        if part is None:
-            # The request has timed out. Its entries stay in the queues until their offset is
-            # reached, which is now.
-            return
-        part.error_code = error
-        if not self.open:
-            self.broker.deadlines.remove(self)
-            self.call.answer(turn, self.response)
-
-    def expire(self, turn: Turn) -> None:
-        for part in self.open.values():
-            part.error_code = ErrorCode.REQUEST_TIMED_OUT
-        self.open.clear()
-        self.call.answer(turn, self.response)
-
-
-def handle(
-    broker: Parts, call: Call, request: WriteTxnMarkersRequest, turn: Turn
-) -> WriteTxnMarkersResponse | None:
+def handle(broker: Parts, call: Call, request: WriteTxnMarkersRequest, turn: Turn) -> None:
     response = WriteTxnMarkersResponse(markers=[])
-    delayed = DelayedMarkers(broker, call, response)
-    count = 0
+    delayed = DelayedResults(broker.deadlines, call, response, {})
     for marker in request.markers:
         result = WritableTxnMarkerResult(producer_id=marker.producer_id, topics=[])
         response.markers.append(result)
@@ -85,31 +54,18 @@ def handle(
             for partition in topic.partition_indexes:
                 part = WritableTxnMarkerPartitionResult(partition_index=partition)
                 parts.append(part)
-                delayed.open[count] = part
                 try:
-                    _write(broker, topic.name, partition, marker, delayed, count, turn)
+                    leader, end_offset = _write(broker, topic.name, partition, marker, turn)
+                    leader.waiting_for_commit.add(end_offset, delayed, delayed.add(part))
                 except ApiError as error:
                     part.error_code = error.code
-                    del delayed.open[count]
-                count += 1
-    if not delayed.open:
-        return response
-    if broker.deadlines.is_full:
-        delayed.expire(turn)
-    else:
-        broker.deadlines.add(turn, TIMEOUT_MS, delayed)
-    return None
+    delayed.wait(turn, TIMEOUT_MS)
 
 
 def _write(
-    broker: Parts,
-    topic: str,
-    partition: int,
-    marker: WritableTxnMarker,
-    delayed: DelayedMarkers,
-    index: int,
-    turn: Turn,
-) -> None:
+    broker: Parts, topic: str, partition: int, marker: WritableTxnMarker, turn: Turn
+) -> tuple[LeaderState, int]:
+    """Append a marker. Returns the partition's leader, and the offset after the marker."""
     replica, leader = leadership.lead(broker.known, topic, partition, NO_EPOCH)
     if not leader.has_enough_replicas:
         raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
@@ -132,4 +88,4 @@ def _write(
         groups.end_transaction(
             marker.producer_id, appended.last_offset, commits=marker.transaction_result
         )
-    leader.waiting_for_commit.add(end_offset, delayed, index)
+    return leader, end_offset
