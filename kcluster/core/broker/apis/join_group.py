@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups import joining
+from kcluster.core.coordinators.groups.group import join_error
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupResponse
 
@@ -32,10 +33,7 @@ def handle(broker: Parts, call: Call, request: JoinGroupRequest, turn: Turn) -> 
         call.answer(later, response)
 
     def refuse(later: Turn, error: ErrorCode) -> None:
-        answer(
-            later,
-            JoinGroupResponse(error_code=error, protocol_name=None, member_id=request.member_id),
-        )
+        answer(later, join_error(error, request.member_id))
 
     def join(later: Turn, shard: GroupShard) -> None:
         joining.join(

@@ -57,10 +57,7 @@ def commit(
     consumer_group = shard.find_consumer(group_id)
     if consumer_group is not None:
         _check_consumer(shard, consumer_group, member_id, generation, entries, version)
-        if entries:
-            shard.commit_offsets(turn, consumer_group, entries, done)
-        else:
-            done(turn, ErrorCode.NONE)
+        shard.commit_offsets(turn, consumer_group, entries, done)
         return
     group = shard.find(group_id)
     if group is None:
@@ -71,10 +68,7 @@ def commit(
         member = _check(group, member_id, instance_id, generation)
         if member is not None:
             rebalance.renew_session(shard, member, turn)
-        if entries:
-            shard.commit_offsets(turn, group, entries, done)
-        else:
-            done(turn, ErrorCode.NONE)
+        shard.commit_offsets(turn, group, entries, done)
     finally:
         shard.forget_if_unused(group)
 
@@ -105,10 +99,7 @@ def commit_in_transaction(
                 _check(group, member_id, instance_id, generation)
             else:
                 _check_consumer(shard, group, member_id, generation, entries, CONSUMER_VERSION)
-        if entries:
-            shard.commit_offsets(turn, group, entries, done, producer)
-        else:
-            done(turn, ErrorCode.NONE)
+        shard.commit_offsets(turn, group, entries, done, producer)
     except ApiError as error:
         if error.code in _OLD_GENERATION:
             raise ApiError(ErrorCode.ILLEGAL_GENERATION) from None

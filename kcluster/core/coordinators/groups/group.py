@@ -152,19 +152,18 @@ class Member(Waiter):
         self.shard.session_expired(self, turn)
 
 
+def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
+    return JoinGroupResponse(error_code=error, protocol_name=None, member_id=member_id)
+
+
 def add_repetition(
     asked: Callable[[Turn, R], None] | None, more: Callable[[Turn, R], None]
 ) -> RepeatedRequest[R]:
     """A function that answers the waiting request and its repetition, in this order."""
     assert not is_repeated_too_often(asked)
-    earlier = (
-        asked.answers
-        if isinstance(asked, RepeatedRequest)
-        else [asked]
-        if asked is not None
-        else []
-    )
-    return RepeatedRequest([*earlier, more])
+    if isinstance(asked, RepeatedRequest):
+        return RepeatedRequest([*asked.answers, more])
+    return RepeatedRequest([more] if asked is None else [asked, more])
 
 
 def is_repeated_too_often(asked: object) -> bool:

@@ -27,16 +27,16 @@ from kcluster.core.coordinators.groups.group import (
     GroupState,
     Member,
     PendingMember,
-    Protocols,
     Terms,
     add_repetition,
     is_repeated_too_often,
+    join_error,
 )
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
-from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupResponse
+from kcluster.wire.messages.join_group import JoinGroupRequest
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.shard import GroupShard
@@ -67,20 +67,16 @@ def join(
         raise ApiError(ErrorCode.INVALID_SESSION_TIMEOUT)
     if shard.is_share_group(request.group_id):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+    # Requests of version 0 have no rebalance timeout; the session timeout is used instead.
+    rebalance_ms = request.rebalance_timeout_ms if request.rebalance_timeout_ms >= 0 else session_ms
+    protocols = tuple((each.name, bytes(each.metadata)) for each in request.protocols)
+    terms = Terms(client_id, client_host, session_ms, rebalance_ms, protocols)
     consumer_group = shard.find_consumer(request.group_id)
     if consumer_group is not None:
         if not consumer_group.is_empty:
             requires_id = version >= REQUIRES_ID_VERSION
             classic.join(
-                shard,
-                consumer_group,
-                request,
-                client_id,
-                client_host,
-                turn,
-                answer,
-                requires_id=requires_id,
-                sees=sees,
+                shard, consumer_group, request, terms, turn, answer, sees, requires_id=requires_id
             )
             return
         conversion.become_classic(shard, consumer_group, turn)
@@ -90,7 +86,7 @@ def join(
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
         group = shard.group(request.group_id)
     try:
-        _join(shard, group, request, version, client_id, client_host, turn, answer)
+        _join(shard, group, request, version, terms, turn, answer)
     finally:
         shard.forget_if_unused(group)
 
@@ -100,26 +96,22 @@ def _join(
     group: Group,
     request: JoinGroupRequest,
     version: int,
-    client_id: str,
-    client_host: str,
+    terms: Terms,
     turn: Turn,
     answer: AnswerJoin,
 ) -> None:
-    protocols: Protocols = tuple((each.name, bytes(each.metadata)) for each in request.protocols)
-    if not group.supports(request.protocol_type, protocols):
+    if not group.supports(request.protocol_type, terms.protocols):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     instance_id = request.group_instance_id
     member_id = request.member_id
     _check_room(shard, group, request, turn)
     if member_id and member_id not in group.pending:
-        _join_again(shard, group, request, protocols, turn, answer)
+        _join_again(shard, group, request, terms, turn, answer)
         return
     if instance_id is not None and instance_id in group.static:
         if member_id:
             raise ApiError(ErrorCode.FENCED_INSTANCE_ID)
-        _replace_static(
-            shard, group, request, version, client_id, client_host, protocols, turn, answer
-        )
+        _replace_static(shard, group, request, version, terms, turn, answer)
         return
     pending = group.pending.get(member_id)
     if pending is None and len(group.members) + len(group.pending) >= LIMITS.group_members:
@@ -128,30 +120,13 @@ def _join(
         shard.deadlines.remove(pending)
         del group.pending[member_id]
     else:
-        member_id = _new_member_id(shard, instance_id or client_id)
+        member_id = _new_member_id(shard, instance_id or terms.client_id)
         if instance_id is None and version >= REQUIRES_ID_VERSION:
             waiting = group.pending[member_id] = PendingMember(shard, group, member_id)
             shard.deadlines.add(turn, request.session_timeout_ms, waiting)
-            answer(
-                turn,
-                JoinGroupResponse(
-                    error_code=ErrorCode.MEMBER_ID_REQUIRED,
-                    protocol_name=None,
-                    member_id=member_id,
-                ),
-            )
+            answer(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
             return
-    member = Member(
-        shard,
-        group,
-        member_id,
-        instance_id,
-        client_id,
-        client_host,
-        request.session_timeout_ms,
-        _rebalance_timeout_ms(request),
-        protocols,
-    )
+    member = Member(shard, group, member_id, instance_id, *terms)
     member.join = answer
     member.is_new = True
     group.protocol_type = request.protocol_type
@@ -191,23 +166,17 @@ def _new_member_id(shard: GroupShard, prefix: str) -> str:
     return f"{prefix}-{shard.new_id()}"
 
 
-def _rebalance_timeout_ms(request: JoinGroupRequest) -> int:
-    """Requests of version 0 have no rebalance timeout; the session timeout is used instead."""
-    timeout_ms = request.rebalance_timeout_ms
-    return timeout_ms if timeout_ms >= 0 else request.session_timeout_ms
-
-
 def _join_again(
     shard: GroupShard,
     group: Group,
     request: JoinGroupRequest,
-    protocols: Protocols,
+    terms: Terms,
     turn: Turn,
     answer: AnswerJoin,
 ) -> None:
     """Handle JoinGroup of an existing member."""
     member = group.find(request.member_id, request.group_instance_id)
-    is_same = member.protocols == protocols
+    is_same = member.protocols == terms.protocols
     match group.state:
         case GroupState.COMPLETING_REBALANCE if is_same:
             # The first answer may have been lost.
@@ -216,12 +185,8 @@ def _join_again(
             answer(turn, rebalance.joined(group, member))
         case GroupState.STABLE | GroupState.COMPLETING_REBALANCE | GroupState.PREPARING_REBALANCE:
             # A leader that joins again wants to change the assignment.
-            terms = member.terms._replace(
-                session_timeout_ms=request.session_timeout_ms,
-                rebalance_timeout_ms=_rebalance_timeout_ms(request),
-                protocols=protocols,
-            )
-            tracing.joined_again(member, protocols, request.reason or "", turn)
+            terms = terms._replace(client_id=member.client_id, client_host=member.client_host)
+            tracing.joined_again(member, terms.protocols, request.reason or "", turn)
             group.change_terms(member, terms)
             if is_repeated_too_often(member.join):
                 rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
@@ -236,9 +201,7 @@ def _replace_static(
     group: Group,
     request: JoinGroupRequest,
     version: int,
-    client_id: str,
-    client_host: str,
-    protocols: Protocols,
+    terms: Terms,
     turn: Turn,
     answer: AnswerJoin,
 ) -> None:
@@ -255,13 +218,6 @@ def _replace_static(
     # Its session timeout applies from now on, not the longer limit for new members.
     member.is_new = False
     before = member.terms
-    terms = Terms(
-        client_id,
-        client_host,
-        request.session_timeout_ms,
-        _rebalance_timeout_ms(request),
-        protocols,
-    )
     group.change_terms(member, terms)
     tracing.came_back(member, turn)
     rebalance.renew_session(shard, member, turn)

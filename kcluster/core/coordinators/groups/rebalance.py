@@ -24,6 +24,7 @@ from kcluster.core.coordinators.groups.group import (
     PendingMember,
     add_repetition,
     is_repeated_too_often,
+    join_error,
 )
 from kcluster.core.purgatory import Waiter
 from kcluster.core.traces import MemberChange
@@ -167,10 +168,7 @@ def joined(group: Group, member: Member) -> JoinGroupResponse:
 def refuse_join(member: Member, turn: Turn, error: ErrorCode) -> None:
     answer, member.join = member.join, None
     if answer is not None:
-        answer(
-            turn,
-            JoinGroupResponse(error_code=error, protocol_name=None, member_id=member.id),
-        )
+        answer(turn, join_error(error, member.id))
 
 
 # --- the join phase -----------------------------------------------------------------------

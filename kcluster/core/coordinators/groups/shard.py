@@ -123,6 +123,9 @@ class GroupShard(GroupTable):
         producer: Producer | None = None,
     ) -> None:
         """Commit offsets, or add them to the transaction of a producer. Raises ApiError."""
+        if not entries:
+            done(turn, ErrorCode.NONE)
+            return
         batch = [
             records.offset_record(group.id, partition, entry, turn.wall_ms)
             for partition, entry in entries.items()

@@ -22,6 +22,7 @@ from kcluster.core.coordinators.groups.consumer.draft import Draft
 from kcluster.core.coordinators.groups.consumer.group import ClockKind, ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, Member, MemberState
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
+from kcluster.core.coordinators.groups.group import Terms, join_error
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
@@ -43,43 +44,33 @@ def join(
     shard: GroupShard,
     group: ConsumerGroup,
     request: JoinGroupRequest,
-    client_id: str,
-    client_host: str,
+    terms: Terms,
     turn: Turn,
     answer: AnswerJoin,
+    sees: Sees,
     *,
     requires_id: bool,
-    sees: Sees,
 ) -> None:
     """Handle JoinGroup. `answer` is called when the change is committed. `requires_id`: a new
     member first gets an id, with which it has to join again (KIP-394). Raises ApiError."""
     member_id = request.member_id or shard.new_id()
-    protocols = tuple((each.name, bytes(each.metadata)) for each in request.protocols)
+    protocols = terms.protocols
     transitions.check_room(shard, group, member_id)
     if not group.supports_classic(request.protocol_type, [name for name, _ in protocols]):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if requires_id and not request.member_id and request.group_instance_id is None:
-        answer(
-            turn,
-            JoinGroupResponse(
-                error_code=ErrorCode.MEMBER_ID_REQUIRED, protocol_name=None, member_id=member_id
-            ),
-        )
+        answer(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
         return
     subscription = _subscription(protocols[0][1])
     with Draft(shard, group) as draft:
         before = _find(draft, request, member_id, subscription)
         said = msgspec.structs.replace(
             before,
-            client_id=client_id,
-            client_host=client_host,
+            client_id=terms.client_id,
+            client_host=terms.client_host,
             topics=tuple(sorted(set(subscription.topics))),
             pattern=None,
-            rebalance_timeout_ms=(
-                request.rebalance_timeout_ms
-                if request.rebalance_timeout_ms >= 0
-                else request.session_timeout_ms
-            ),
+            rebalance_timeout_ms=terms.rebalance_timeout_ms,
             classic=ClassicTerms(request.session_timeout_ms, protocols),
         )
         owned = conversion.parts_of(subscription.owned, shard.image())

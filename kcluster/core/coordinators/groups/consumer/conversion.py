@@ -51,6 +51,7 @@ from kcluster.wire.consumer_protocol import (
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
+    from kcluster.core.coordinators.shard import Done
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
 
@@ -176,14 +177,8 @@ def _end_classic(shard: GroupTable, classic: Group, group: ConsumerGroup, turn: 
         assert member.classic is not None
         known = classic.members.get(member.id)
         group.heard_ms[member.id] = known.heard_ms if known is not None else turn.now_ms
-        clocks.start(
-            shard,
-            group,
-            member.id,
-            ClockKind.SESSION,
-            member.classic.session_timeout_ms,
-            turn,
-        )
+        session_ms = member.classic.session_timeout_ms
+        clocks.start(shard, group, member.id, ClockKind.SESSION, session_ms, turn)
     if had_members:
         turn.trace(traces.GroupConverted(group.id, group.TYPE, len(group.members)))
 
@@ -214,38 +209,22 @@ def downgrade(
 ) -> None:
     """Convert a consumer group to a classic group, without the members `gone`. Raises ApiError when
     nothing was changed."""
-    image = shard.image()
-    classic = Group(group.id)
-    classic.offsets = group.offsets
-    classic.protocol_type = PROTOCOL_TYPE
-    classic.generation = classic.settled = classic.assigned = group.epoch
-    classic.state_since_ms = turn.wall_ms
+    classic = _empty_classic(group, turn)
+    classic.assigned = group.epoch
     for member in group.members.values():
         if member.id not in gone:
-            classic.add(_reverted(shard, classic, member, image))
+            classic.add(_reverted(shard, classic, member, shard.image()))
     classic.protocol = classic.choose_protocol()
     classic.state = GroupState.STABLE
-    assignments = {member.id: member.assignment for member in classic.members.values()}
-    batch = [
-        *encoded(group_tombstones(group), turn.wall_ms),
-        classic_records.group_record(classic, assignments, turn.wall_ms),
-    ]
-    shard.append(turn, batch, done)
-    clocks.stop_all(shard, group)
-    group.is_dead = True
-    shard.groups[group.id] = classic
+    _replace(shard, group, classic, turn, done)
     if rebalances:
         classic.handovers = handovers_of(group)
     turn.trace(traces.GroupConverted(group.id, "classic", len(classic.members)))
     for each in classic.members.values():
         rebalance.renew_session(shard, each, turn)
     if rebalances:
-        rebalance.rebalance_or_join(
-            shard,
-            classic,
-            turn,
-            f"{', '.join(sorted(gone))}: {cause}; only classic members are left",
-        )
+        reason = f"{', '.join(sorted(gone))}: {cause}; only classic members are left"
+        rebalance.rebalance_or_join(shard, classic, turn, reason)
 
 
 def _reverted(
@@ -279,16 +258,25 @@ def partitions_of(parts: Iterable[Part], image: ClusterImage) -> list[TopicParti
 def become_classic(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     """Convert a consumer group without members, because a classic member joins. Raises ApiError."""
     assert group.is_empty
+    _replace(shard, group, _empty_classic(group, turn), turn, None)
+
+
+def _empty_classic(group: ConsumerGroup, turn: Turn) -> Group:
     classic = Group(group.id)
     classic.offsets = group.offsets
     classic.protocol_type = PROTOCOL_TYPE
     classic.generation = classic.settled = group.epoch
     classic.state_since_ms = turn.wall_ms
-    batch = [
-        *encoded(group_tombstones(group), turn.wall_ms),
-        classic_records.group_record(classic, {}, turn.wall_ms),
-    ]
-    shard.append(turn, batch, None)
+    return classic
+
+
+def _replace(
+    shard: GroupTable, group: ConsumerGroup, classic: Group, turn: Turn, done: Done | None
+) -> None:
+    """Put a classic group in the place of a consumer group, in the log and in the shard."""
+    assignments = {member.id: member.assignment for member in classic.members.values()}
+    record = classic_records.group_record(classic, assignments, turn.wall_ms)
+    shard.append(turn, [*encoded(group_tombstones(group), turn.wall_ms), record], done)
     clocks.stop_all(shard, group)
     group.is_dead = True
     shard.groups[group.id] = classic
