@@ -14,12 +14,14 @@ Sources: `GroupMetadataValue`, `OffsetCommitValue` of Kafka's group coordinator;
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.wire import consumer_group_records as consumer
 from kcluster.wire.message import decode, encode
 from kcluster.wire.plan import Message, Struct, valid_versions
+from kcluster.wire.records import Record
 from kcluster.wire.types import ZERO_UUID, Bytes, Int32, Int64, String, Uuid, versions
 
 if TYPE_CHECKING:
@@ -111,6 +113,14 @@ def encode_value(value: Value) -> bytes:
     if isinstance(value, OffsetCommitValue) and value.expire_timestamp >= 0:
         version = EXPIRING_VERSION
     return _PREFIX.pack(version) + encode(value, version)
+
+
+def encoded(entries: Iterable[tuple[Key, Value | None]], wall_ms: int) -> list[Record]:
+    """The records of these keys and values. A value of None makes a tombstone."""
+    return [
+        Record(None if value is None else encode_value(value), encode_key(key), timestamp=wall_ms)
+        for key, value in entries
+    ]
 
 
 def decode_key(data: bytes) -> Key | None:

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 
 def handle(broker: Parts, call: Call, request: ConsumerGroupHeartbeatRequest, turn: Turn) -> None:
-    def refuse(later: Turn, error: ErrorCode) -> None:
-        call.answer(later, ConsumerGroupHeartbeatResponse(error_code=error))
+    def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+        call.answer(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def beat(later: Turn, shard: GroupShard) -> None:
         try:
@@ -41,17 +41,9 @@ def handle(broker: Parts, call: Call, request: ConsumerGroupHeartbeatRequest, tu
                 broker.sees(call.connection),
             )
         except ApiError as error:
-            call.answer(
-                later,
-                ConsumerGroupHeartbeatResponse(error_code=error.code, error_message=error.message),
-            )
+            refuse(later, error.code, error.message)
 
-    if not request.group_id:
-        call.answer(
-            turn,
-            ConsumerGroupHeartbeatResponse(
-                error_code=ErrorCode.INVALID_REQUEST, error_message="GroupId can't be empty."
-            ),
-        )
-        return
-    broker.groups.serve(turn, request.group_id, beat, refuse)
+    if request.group_id:
+        broker.groups.serve(turn, request.group_id, beat, refuse)
+    else:
+        refuse(turn, ErrorCode.INVALID_REQUEST, "GroupId can't be empty.")

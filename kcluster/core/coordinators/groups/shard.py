@@ -17,7 +17,6 @@ from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
 from kcluster.core.coordinators.groups.consumer.clocks import stop_all as stop_clocks
-from kcluster.core.coordinators.groups.consumer.draft import encoded
 from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.records import group_tombstones
 from kcluster.core.coordinators.groups.group import Group, GroupState, Member, PendingMember
@@ -27,6 +26,7 @@ from kcluster.core.coordinators.shard import Done, Phase
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
+from kcluster.wire.group_records import encoded
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.transactions.transaction import Producer

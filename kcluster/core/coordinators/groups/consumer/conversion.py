@@ -25,7 +25,7 @@ from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups import records as classic_records
 from kcluster.core.coordinators.groups.consumer import clocks
-from kcluster.core.coordinators.groups.consumer.draft import Draft, encoded
+from kcluster.core.coordinators.groups.consumer.draft import Draft
 from kcluster.core.coordinators.groups.consumer.group import ClockKind, ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, Member, Part
 from kcluster.core.coordinators.groups.consumer.records import (
@@ -48,6 +48,7 @@ from kcluster.wire.consumer_protocol import (
     encode_assignment,
     user_data_of,
 )
+from kcluster.wire.group_records import encoded
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable

@@ -8,12 +8,12 @@ with Draft(shard, group) as draft:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, Facts
 from kcluster.core.coordinators.groups.consumer.records import Entry, replay
-from kcluster.wire.group_records import encode_key, encode_value
+from kcluster.wire.group_records import encoded
 from kcluster.wire.records import Record
 
 if TYPE_CHECKING:
@@ -69,12 +69,3 @@ class Draft:
             each(turn)
         if not self.has_records:
             shard.when_committed(turn, group.written_end, done)
-
-
-def encoded(entries: Iterable[Entry], wall_ms: int) -> list[Record]:
-    return [
-        Record(
-            encode_value(value) if value is not None else None, encode_key(key), timestamp=wall_ms
-        )
-        for key, value in entries
-    ]

@@ -240,17 +240,10 @@ def _leave(
         what = "is not a consumer group" if shard.exists(request.group_id) else "not found"
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {request.group_id} {what}.")
     member = group.find(request.member_id, request.instance_id)
+    left = ConsumerGroupHeartbeatResponse(member_id=member.id, member_epoch=request.member_epoch)
 
     def done(later: Turn, error: ErrorCode) -> None:
-        if error:
-            answer(later, ConsumerGroupHeartbeatResponse(error_code=error))
-        else:
-            answer(
-                later,
-                ConsumerGroupHeartbeatResponse(
-                    member_id=member.id, member_epoch=request.member_epoch
-                ),
-            )
+        answer(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else left)
 
     if request.member_epoch == LEAVES:
         transitions.fence(shard, group, [member], turn, "it left", done)

@@ -12,7 +12,6 @@ from kcluster.core.coordinators.groups.share.group import Entry, ShareGroup
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.limits import LIMITS
 from kcluster.wire import group_records, share_group_records
-from kcluster.wire.records import Record
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
@@ -64,14 +63,7 @@ class ShareTable:
 
     def write(self, turn: Turn, group: ShareGroup, entries: Sequence[Entry]) -> None:
         """Append entries as one batch, and apply them. Raises ApiError when nothing was changed."""
-        batch = [
-            Record(
-                group_records.encode_value(value) if value is not None else None,
-                group_records.encode_key(key),
-                timestamp=turn.wall_ms,
-            )
-            for key, value in entries
-        ]
+        batch = group_records.encoded(entries, turn.wall_ms)
         group.written_end = self.shard.append(turn, batch, None) + len(batch)
         self.groups[group.id] = group
         for key, value in entries:
