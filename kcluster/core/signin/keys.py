@@ -151,11 +151,11 @@ def _is_signed_by(content: bytes, signature: bytes, algorithm: Algorithm, key: K
             rsa_key = rsa.RSAPublicNumbers(exponent, modulus).public_key()
             rsa_key.verify(signature, content, padding.PKCS1v15(), hash)
         else:
-            curve = {"P-256": ec.SECP256R1, "P-384": ec.SECP384R1, "P-521": ec.SECP521R1}[key.kind]
+            curves = {"P-256": ec.SECP256R1(), "P-384": ec.SECP384R1(), "P-521": ec.SECP521R1()}
             # RFC 7518 section 3.4: the signature is two numbers of the same length.
             half = len(signature) // 2
             r, s = int.from_bytes(signature[:half], "big"), int.from_bytes(signature[half:], "big")
-            curve_key = ec.EllipticCurvePublicNumbers(*key.numbers, curve()).public_key()
+            curve_key = ec.EllipticCurvePublicNumbers(*key.numbers, curves[key.kind]).public_key()
             curve_key.verify(utils.encode_dss_signature(r, s), content, ec.ECDSA(hash))
     except (InvalidSignature, ValueError):  # ValueError: the numbers are no valid key
         return False
