@@ -74,10 +74,13 @@ class Settings:
             limits = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
             overrides = {**dict.fromkeys(limits, overrides[TIMESTAMP_DIFFERENCE]), **overrides}
 
-        def number(name: str) -> int:
-            return int(self.topic_text(name, overrides))
+        def text(name: str) -> str:
+            return self.topic_text(name, overrides)
 
-        policy = [item.strip() for item in self.topic_text("cleanup.policy", overrides).split(",")]
+        def number(name: str) -> int:
+            return int(text(name))
+
+        policy = [item.strip() for item in text("cleanup.policy").split(",")]
         max_compaction_lag_ms = number("max.compaction.lag.ms")
         segment_ms = number("segment.ms")
         if "compact" in policy:
@@ -99,27 +102,21 @@ class Settings:
             max_message_bytes=number("max.message.bytes"),
             timestamp_before_max_ms=number("message.timestamp.before.max.ms"),
             timestamp_after_max_ms=number("message.timestamp.after.max.ms"),
-            is_log_append_time=self.topic_text("message.timestamp.type", overrides)
-            == "LogAppendTime",
+            is_log_append_time=text("message.timestamp.type") == "LogAppendTime",
             min_insync_replicas=number("min.insync.replicas"),
-            allows_unclean_election=self.topic_text(
-                "unclean.leader.election.enable", overrides
-            ).lower()
-            == "true",
+            allows_unclean_election=text("unclean.leader.election.enable").lower() == "true",
             producer_id_expiration_ms=self.int("producer.id.expiration.ms"),
             is_compacted="compact" in policy,
             applies_retention="delete" in policy,
-            min_cleanable_dirty_ratio=float(
-                self.topic_text("min.cleanable.dirty.ratio", overrides)
-            ),
+            min_cleanable_dirty_ratio=float(text("min.cleanable.dirty.ratio")),
             min_compaction_lag_ms=number("min.compaction.lag.ms"),
             max_compaction_lag_ms=max_compaction_lag_ms,
             delete_retention_ms=number("delete.retention.ms"),
             leader_throttled_replicas=throttled_replicas(
-                self.topic_text("leader.replication.throttled.replicas", overrides)
+                text("leader.replication.throttled.replicas")
             ),
             follower_throttled_replicas=throttled_replicas(
-                self.topic_text("follower.replication.throttled.replicas", overrides)
+                text("follower.replication.throttled.replicas")
             ),
         )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection
 
 from kcluster.wire.monitoring import Traffic
@@ -9,22 +10,17 @@ from kcluster.wire.monitoring import Traffic
 
 class TrafficCounts:
     def __init__(self) -> None:
-        self.by_topic: dict[str, Traffic] = {}
+        self.by_topic: dict[str, Traffic] = defaultdict(Traffic)
         self._deleted = Traffic()
         """The traffic of all deleted topics together, so that the total never falls."""
 
     def wrote(self, topic: str, size: int, records: int) -> None:
-        traffic = self.by_topic.get(topic)
-        if traffic is None:
-            traffic = self.by_topic[topic] = Traffic()
+        traffic = self.by_topic[topic]
         traffic.bytes_in += size
         traffic.records_in += records
 
     def read(self, topic: str, size: int) -> None:
-        traffic = self.by_topic.get(topic)
-        if traffic is None:
-            traffic = self.by_topic[topic] = Traffic()
-        traffic.bytes_out += size
+        self.by_topic[topic].bytes_out += size
 
     def keep(self, topics: Collection[str]) -> None:
         """Remove the counts of all other topics, which were deleted."""

@@ -34,7 +34,6 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.traces import ClockAdvanced, Warned
 from kcluster.core.turn import (
-    Buffer,
     Delete,
     Disconnected,
     DiskOperation,
@@ -215,10 +214,6 @@ class ControllerCore:
         for trace in decision.traces:
             turn.trace(trace)
 
-    def _answer(self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()) -> None:
-        """Send a message when everything that has been decided so far is committed."""
-        self.outbox.answer(target, message, payload)
-
     # --- messages -----------------------------------------------------------------------------
 
     def _received(self, event: Received, turn: Turn) -> None:
@@ -247,7 +242,7 @@ class ControllerCore:
             case bus.Stop():
                 self.is_stopping = True
             case monitoring.DescribeImage():
-                self._answer(event.source, monitoring.Image(message.request, -1))
+                self.outbox.answer(event.source, monitoring.Image(message.request, -1))
             case monitoring.Watch():
                 if self._watchers.watch(event.source, message, turn):
                     self._answer_with_image(event.source)
@@ -265,7 +260,7 @@ class ControllerCore:
 
     def _answer_with_image(self, source: int) -> None:
         request, number = self._watchers.number(source)
-        self._answer(source, monitoring.Image(request, -1, number))
+        self.outbox.answer(source, monitoring.Image(request, -1, number))
 
     def _register(self, event: Received, message: bus.Register, turn: Turn) -> None:
         incarnation = message.incarnation
@@ -275,13 +270,13 @@ class ControllerCore:
             return
         reason = self.brokers.refusal(message)
         if reason:
-            self._answer(event.source, bus.RegisterRefused(incarnation, reason))
+            self.outbox.answer(event.source, bus.RegisterRefused(incarnation, reason))
             return
         decision = self._decide(turn)
         self.brokers.register(decision, message)
         self._commit(turn, decision)
         session = self.brokers.sessions[message.broker_id]
-        self._answer(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
+        self.outbox.answer(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
         self._heard_from_broker(turn)
 
     def _heartbeat(self, event: Received, message: bus.Heartbeat, turn: Turn) -> None:
@@ -290,14 +285,14 @@ class ControllerCore:
             unknown = bus.HeartbeatReply(
                 message.broker_epoch, message.nonce, is_fenced=True, unknown_epoch=True
             )
-            self._answer(event.source, unknown)
+            self.outbox.answer(event.source, unknown)
             return
         if self.is_frozen:
             is_fenced = not self.image.is_alive(event.source)
             reply = bus.HeartbeatReply(
                 session.broker_epoch, message.nonce, is_fenced, may_shut_down=message.wants_shutdown
             )
-            self._answer(event.source, reply)
+            self.outbox.answer(event.source, reply)
             return
         decision = self._decide(turn)
         self.brokers.heartbeat(decision, session, message)
@@ -316,7 +311,7 @@ class ControllerCore:
         the ends of its logs."""
         may_shut_down = self.brokers.may_shut_down(session)
         session.was_told_to_stop = may_shut_down
-        self._answer(
+        self.outbox.answer(
             session.broker_id,
             bus.HeartbeatReply(
                 session.broker_epoch,
@@ -335,7 +330,7 @@ class ControllerCore:
         if session is None or not self.image.is_alive(event.source):
             error = ErrorCode.STALE_BROKER_EPOCH
         if session is None or error != ErrorCode.NONE:
-            self._answer(event.source, bus.PartitionAltered(message.request, [], error))
+            self.outbox.answer(event.source, bus.PartitionAltered(message.request, [], error))
             return
         if message.request <= session.last_alter:
             return
@@ -343,7 +338,7 @@ class ControllerCore:
         decision = self._decide(turn)
         outcomes = self.partitions.alter(decision, event.source, message.changes)
         self._commit(turn, decision)
-        self._answer(event.source, bus.PartitionAltered(message.request, outcomes))
+        self.outbox.answer(event.source, bus.PartitionAltered(message.request, outcomes))
         if self.partitions.returned:
             outage_ms = max(map(self.brokers.outage_ms, self.partitions.returned))
             self.partitions.returned.clear()
@@ -354,13 +349,15 @@ class ControllerCore:
     ) -> None:
         if self.brokers.session(event.source, event.source_epoch, message.broker_epoch) is None:
             stale = bus.ProducerIdBlock(message.request, 0, 0, ErrorCode.STALE_BROKER_EPOCH)
-            self._answer(event.source, stale)
+            self.outbox.answer(event.source, stale)
             return
         first = self.image.next_producer_id
         decision = self._decide(turn)
         decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
         self._commit(turn, decision)
-        self._answer(event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK))
+        self.outbox.answer(
+            event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
+        )
 
     def _forward(self, event: Received, message: bus.Forward, turn: Turn) -> None:
         number = message.correlation
@@ -370,12 +367,12 @@ class ControllerCore:
         response = answers.response(event.source_epoch, number)
         if response is not None:
             # The broker repeats the request, so the answer may have been lost.
-            self._answer(event.source, bus.Forwarded(number), [response])
+            self.outbox.answer(event.source, bus.Forwarded(number), [response])
             return
         if self.is_frozen and message.api_key in (ELECT_LEADERS, ALTER_PARTITION_REASSIGNMENTS):
             # There are no elections while the cluster stops (REP-8).
             refused = bus.Forwarded(number, ErrorCode.OPERATION_NOT_ATTEMPTED)
-            self._answer(event.source, refused)
+            self.outbox.answer(event.source, refused)
             return
         decision = self._decide(turn)
         context = DecisionContext(
@@ -392,7 +389,7 @@ class ControllerCore:
         try:
             response = answer(context, message.api_key, message.api_version, body)
         except ApiError as error:
-            self._answer(event.source, bus.Forwarded(number, error.code))
+            self.outbox.answer(event.source, bus.Forwarded(number, error.code))
             return
         answered = r.RequestAnswered(
             event.source, event.source_epoch, number, message.first_open, response
@@ -403,7 +400,7 @@ class ControllerCore:
             # Without a change, a later incarnation of the controller may decide anew.
             self.image.replay(answered)
         self._commit(turn, decision)
-        self._answer(event.source, bus.Forwarded(number), [response])
+        self.outbox.answer(event.source, bus.Forwarded(number), [response])
 
     def _log_dir_failed(self, event: Received, message: bus.LogDirFailed, turn: Turn) -> None:
         session = self.brokers.session(event.source, event.source_epoch, message.broker_epoch)
@@ -437,7 +434,7 @@ class ControllerCore:
             decision.add(r.ClockAdvanced(turn.real_ms, by_ms))
             decision.trace(ClockAdvanced(by_ms, message.ahead_ms))
             self._commit(turn, decision)
-        self._answer(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
+        self.outbox.answer(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
 
     # --- time -----------------------------------------------------------------------------------
 

@@ -68,7 +68,7 @@ class Outbox:
         """The end of the changes that were sent to the brokers. After a start, brokers are assumed
         to have the loaded metadata; their heartbeats show if they do not."""
 
-    def answer(self, target: int, message: bus.Message, payload: Sequence[Buffer]) -> None:
+    def answer(self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()) -> None:
         """Send a message when everything that has been decided so far is committed.
 
         If the disk does not respond and too many messages wait, this one is dropped. Senders repeat

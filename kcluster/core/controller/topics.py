@@ -7,6 +7,7 @@ they may not differ only in case either, because their replicas would have the s
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping, Sequence
 from random import Random
 
@@ -29,7 +30,7 @@ from kcluster.model import TopicId
 METADATA_TOPIC = "__cluster_metadata"
 
 
-class DecisionContext(msgspec.Struct):
+class DecisionContext(msgspec.Struct, dict=True):
     """Everything that a handler needs for its decision. It adds its records to `decision`."""
 
     decision: Decision
@@ -42,38 +43,27 @@ class DecisionContext(msgspec.Struct):
     """How many brokers the cluster was started with. Some may not have registered yet."""
     ignores_case: bool = False
     """Whether the file system of the brokers ignores case."""
-    _load: Load | None = None
-    _flat_names: dict[str, str] | None = None
-    _lower_names: dict[str, str] | None = None
 
     @property
     def image(self) -> ClusterImage:
         return self.decision.image
 
-    @property
+    @functools.cached_property
     def load(self) -> Load:
         """The current load of all brokers. It is counted once for each request, which may create
         thousands of topics."""
-        if self._load is None:
-            self._load = Load.of_cluster(self.image)
-        return self._load
+        return Load.of_cluster(self.image)
 
-    @property
+    @functools.cached_property
     def flat_names(self) -> dict[str, str]:
         """The name of each topic, by its form in metrics. It is also computed once."""
-        if self._flat_names is None:
-            topics = sorted(self.image.topics, reverse=True)
-            self._flat_names = {_flat(name): name for name in topics}
-        return self._flat_names
+        return {_flat(name): name for name in sorted(self.image.topics, reverse=True)}
 
-    @property
+    @functools.cached_property
     def lower_names(self) -> dict[str, str]:
         """The name of each topic, by its name in lower case. Internal topics count before they
         exist: another topic with such a name would prevent their creation."""
-        if self._lower_names is None:
-            names = [*self.image.topics, *INTERNAL_TOPICS]
-            self._lower_names = {name.lower(): name for name in names}
-        return self._lower_names
+        return {name.lower(): name for name in (*self.image.topics, *INTERNAL_TOPICS)}
 
 
 def _flat(name: str) -> str:

@@ -8,6 +8,8 @@ replays records, and notes what they have changed (Kafka's image and delta, KIP-
 
 from __future__ import annotations
 
+from typing import Any, TypeVar
+
 import msgspec
 
 from kcluster.core.cluster_clock import REAL_TIME
@@ -17,6 +19,9 @@ from kcluster.core.metadata.answers import Answers
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
 from kcluster.model import NO_LEADER, TopicPartition
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 
 class BrokerImage(msgspec.Struct):
@@ -138,29 +143,11 @@ class ClusterImage:
                     self.partition_count -= len(self.topics.pop(name).partitions)
                     self.configs.pop((TOPIC_RESOURCE, name), None)
             case r.ConfigChanged():
-                overrides = self.configs.setdefault((record.resource, record.name), {})
-                if record.value is None:
-                    overrides.pop(record.key, None)
-                else:
-                    overrides[record.key] = record.value
-                if not overrides:
-                    del self.configs[record.resource, record.name]
+                _put(self.configs, (record.resource, record.name), record.key, record.value)
             case r.QuotaChanged():
-                quotas = self.quotas.setdefault(record.entity, {})
-                if record.value is None:
-                    quotas.pop(record.key, None)
-                else:
-                    quotas[record.key] = record.value
-                if not quotas:
-                    del self.quotas[record.entity]
+                _put(self.quotas, record.entity, record.key, record.value)
             case r.ScramCredentialChanged():
-                credentials = self.credentials.setdefault(record.user, {})
-                if record.credential is None:
-                    credentials.pop(record.mechanism, None)
-                else:
-                    credentials[record.mechanism] = record.credential
-                if not credentials:
-                    del self.credentials[record.user]
+                _put(self.credentials, record.user, record.mechanism, record.credential)
             case r.AclCreated():
                 self.acls.add(record.acl)
             case r.AclDeleted():
@@ -224,6 +211,17 @@ class ClusterImage:
             out.append(r.ProducersFenced(self.fenced_producer_ids_end))
         out += [r.ClockAdvanced(*jump) for jump in self.clock.jumps]
         return out
+
+
+def _put(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) -> None:
+    """Set a value in the table of `owner`. None deletes the value, and then an empty table."""
+    table = tables.setdefault(owner, {})
+    if value is None:
+        table.pop(key, None)
+    else:
+        table[key] = value
+    if not table:
+        del tables[owner]
 
 
 def _by_entity(quotas: tuple[Entity, dict[str, float]]) -> list[tuple[str, bool, str]]:

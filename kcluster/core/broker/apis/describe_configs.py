@@ -200,14 +200,12 @@ def _of_broker(broker: Parts) -> Iterator[Described]:
 def _layers(broker: Parts) -> tuple[tuple[Mapping[str, str], int], ...]:
     """(settings, source) for each level at which this broker's settings can be set. A value in an
     earlier level takes precedence."""
-    identity = {name: value for name, value in broker.known.settings.identity.items() if value}
+    known = broker.known
+    identity = {name: value for name, value in known.settings.identity.items() if value}
     return (
-        (
-            broker.known.image.overrides(BROKER_RESOURCE, str(broker.known.broker_id)),
-            BROKER_OVERRIDE,
-        ),
-        (broker.known.image.overrides(BROKER_RESOURCE, ""), CLUSTER_OVERRIDE),
-        ({**broker.known.settings.static, **identity}, STATIC),
+        (known.image.overrides(BROKER_RESOURCE, str(known.broker_id)), BROKER_OVERRIDE),
+        (known.image.overrides(BROKER_RESOURCE, ""), CLUSTER_OVERRIDE),
+        ({**known.settings.static, **identity}, STATIC),
     )
 
 

@@ -72,6 +72,4 @@ def _topics(replicas: Iterable[Replica]) -> list[DescribeLogDirsTopic]:
 
 def _lag(replica: Replica) -> int:
     leaders = replica.follower.leader_high_watermark if replica.follower is not None else -1
-    return max(leaders, replica.log.high_watermark, replica.log.log_end_offset) - (
-        replica.log.log_end_offset
-    )
+    return max(max(leaders, replica.log.high_watermark) - replica.log.log_end_offset, 0)

@@ -124,7 +124,7 @@ def handle(
         append = functools.partial(handle, broker, call, request)
         broker.transactional_produce.serve(call, request, append, turn)
         return None
-    refusal = _refusal(request)
+    refusal = ErrorCode.NONE if acks in (0, 1, ALL) else ErrorCode.INVALID_REQUIRED_ACKS
     topics: list[TopicProduceResponse] = []
     response = ProduceResponse(responses=topics)
     delayed = DelayedProduce(broker, call, response) if acks else None
@@ -243,13 +243,6 @@ def _append(
     queue.add(required, delayed, len(delayed.parts))
     delayed.parts.append(part)
     delayed.open += 1
-
-
-def _refusal(request: ProduceRequest) -> ErrorCode:
-    """The error for which the whole request is refused, or NONE."""
-    if request.acks not in (0, 1, ALL):
-        return ErrorCode.INVALID_REQUIRED_ACKS
-    return ErrorCode.NONE
 
 
 def refuse(part: PartitionProduceResponse, code: ErrorCode, message: str | None = None) -> None:
