@@ -102,11 +102,13 @@ class Elections:
         `states` are the partitions after the turn."""
         self.sound[id] = sound
         for tp, state in states.items():
-            is_last_resort = state.recovering and state.leader == id and list(state.isr) == [id]
+            is_unclean_recovery = (
+                state.recovering and state.leader == id and list(state.isr) == [id]
+            )
             require(
                 (id not in state.isr and id not in state.elr)
                 or (state.topic_id, state.partition) in sound
-                or is_last_resort,
+                or is_unclean_recovery,
                 "INV-11", "a replica with a lossy restart is in no ISR or ELR",
                 f"{tp}: broker {id}, {state}",
             )  # fmt: skip

@@ -6,7 +6,7 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 
 from kcluster.check.compacted import CompactedTruth
-from kcluster.check.producers import Known, batch_committed
+from kcluster.check.producers import LastSequences, batch_committed
 from kcluster.check.seen import BatchSeen, ReplicaSeen
 from kcluster.check.transaction_rules import LogTransactions
 from kcluster.core.metadata.records import PartitionChanged
@@ -35,7 +35,7 @@ class PartitionTruth:
     writers: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The leader of each leader epoch: (broker, incarnation)."""
     replicas: dict[int, ReplicaTruth] = field(default_factory=dict)
-    producers: Known = field(default_factory=dict)
+    producers: LastSequences = field(default_factory=dict)
     """The producers of the committed batches."""
     state: PartitionChanged | None = None
     """The newest state of the partition on the controller."""

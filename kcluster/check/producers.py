@@ -15,11 +15,11 @@ SEQUENCES = 1 << 31
 BATCHES_KNOWN = 5
 """How many batches of a producer a log remembers, to recognize repeated ones (KIP-98)."""
 
-Known = dict[int, tuple[int, int, int]]
+LastSequences = dict[int, tuple[int, int, int]]
 """(epoch, last sequence, last offset) by producer id."""
 
 
-def batch_committed(known: Known, batch: BatchSeen, where: str) -> None:
+def batch_committed(known: LastSequences, batch: BatchSeen, where: str) -> None:
     """Check a batch that has just been committed against its producer's last one, and add it to
     `known`."""
     if batch.producer_id < 0:
@@ -46,7 +46,7 @@ def batch_committed(known: Known, batch: BatchSeen, where: str) -> None:
 
 
 def _marker_committed(
-    known: Known, before: tuple[int, int, int] | None, batch: BatchSeen, where: str
+    known: LastSequences, before: tuple[int, int, int] | None, batch: BatchSeen, where: str
 ) -> None:
     """A marker may raise the epoch of its producer, which then begins with sequence 0."""
     epoch, last, _ = before or (-1, -1, -1)

@@ -10,7 +10,7 @@ SHOWN: Final = 10
 """How many events in one period are reported one by one."""
 
 
-class Frequency:
+class EventRateLimit:
     """Says for each event whether it is reported by itself. When a period has more than SHOWN, the
     others are not, and neither are those of the next period."""
 

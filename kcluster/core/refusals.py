@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.frequency import Frequency
+from kcluster.core.frequency import EventRateLimit
 from kcluster.core.traces import Denied, SignInFailed
 
 if TYPE_CHECKING:
@@ -26,11 +26,13 @@ NAME_CHARACTERS: Final = 100
 
 class Refusals:
     def __init__(self) -> None:
-        self._frequency = Frequency()
+        self._rate_limit = EventRateLimit()
         self._recent: dict[SignInFailed | Denied, int] = {}
         """The last refusals, the oldest first, with the times when they were reported."""
 
-    def sign_in(self, user: str, address: str, mechanism: str, cause: str, turn: Turn) -> None:
+    def authentication_failed(
+        self, user: str, address: str, mechanism: str, cause: str, turn: Turn
+    ) -> None:
         """A client at this address has failed to sign in. `user` is empty if it has named none."""
         self._report(SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause), turn)
 
@@ -46,7 +48,7 @@ class Refusals:
         reported_ms = self._recent.get(refusal)
         if reported_ms is not None and turn.now_ms - reported_ms < SAME_MS:
             return
-        if not self._frequency.allows(turn.now_ms):
+        if not self._rate_limit.allows(turn.now_ms):
             return
         self._recent.pop(refusal, None)
         if len(self._recent) >= RECENT_MAX:

@@ -211,7 +211,7 @@ class Reply(msgspec.Struct):
     parts: list[Part]
     mute_ms: int = 0
     """How long the connection is not read any more, because its client is over its quota."""
-    has_signed_in: bool = False
+    is_authenticated: bool = False
     """The client has signed in. From now on its requests may be as large as those of others."""
 
 

@@ -8,7 +8,7 @@ from typing import Any
 from kcluster.core.broker import repeated_produce
 from kcluster.core.broker.apis import produce
 from kcluster.core.broker.controller_channel import ControllerChannel
-from kcluster.core.broker.members import Members
+from kcluster.core.broker.members import Peers
 from kcluster.core.log import reading, retention, truncation
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.log_state import LogState
@@ -276,8 +276,8 @@ LOG_MUTANTS = by_name(
         "Metadata is answered before the election, with a leader that is known to have ended",
         "REP-9", (),
         (
-            Patch(Members, "is_dead", always(False)),
-            Patch(Members, "has_dead", always(False)),
+            Patch(Peers, "is_dead", always(False)),
+            Patch(Peers, "has_dead", always(False)),
         ),
     ),
 )  # fmt: skip

@@ -117,8 +117,8 @@ def _counts_who_diverges(was: Any) -> Any:
 
 def _opens_in_any_epoch(was: Any) -> Any:
     def open_stream(self: Any, source: int, incarnation: int, entry: Any, turn: Any) -> Any:
-        name = self._known.image.topic_names.get(entry.topic_id)
-        replica = self._known.replicas.get((name, entry.partition))
+        name = self._state.image.topic_names.get(entry.topic_id)
+        replica = self._state.replicas.get((name, entry.partition))
         if replica is not None and entry.leader_epoch < replica.leader_epoch:
             entry = msgspec.structs.replace(entry, leader_epoch=replica.leader_epoch)
         return was(self, source, incarnation, entry, turn)

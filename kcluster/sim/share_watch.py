@@ -181,7 +181,7 @@ class ShareWatch:
         """Whether the broker knows no leader of a partition of the state topic."""
         core: Any = process.core
         return any(
-            leadership.current(core.known, core.members, SHARE_STATE_TOPIC, index)[0] == NO_LEADER
+            leadership.current(core.state, core.peers, SHARE_STATE_TOPIC, index)[0] == NO_LEADER
             for index in range(STATE_PARTITIONS)
         )
 
@@ -201,7 +201,7 @@ class ShareWatch:
             for tp, replica in core.replicas.items()
             if tp.topic in self._topics and replica.leader is not None
         ]
-        return logs, core.known.may_serve, core.image.next_offset
+        return logs, core.state.may_serve, core.image.next_offset
 
     def _message_sent(self, source: int, target: int, message: bus.Message) -> None:
         if isinstance(message, bus.ShareRequest):

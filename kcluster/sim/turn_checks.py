@@ -18,7 +18,7 @@ from typing import Any
 
 from kcluster.check.elections import Elections, ProposedIsr
 from kcluster.check.seen import InvariantViolated, require
-from kcluster.core.broker.repeated_produce import RepeatedProduce
+from kcluster.core.broker.repeated_produce import FastProduce
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Event, Received, Synced
@@ -119,7 +119,7 @@ class TurnChecks:
         assert process.world is not None
         turn_ms = len(process.world.changed) * DIRECTORY_MS
         require(
-            turn_ms <= LATE_MS or not events or core.known.is_closing,
+            turn_ms <= LATE_MS or not events or core.state.is_closing,
             "INV-21", "heartbeats are sent in time",
             f"a turn of broker {process.id} takes {turn_ms} ms",
         )  # fmt: skip
@@ -155,7 +155,7 @@ class TurnChecks:
                     entry.leader_epoch == leader.leader_epoch, "INV-7",
                     "a leader accepts only followers of its epoch",
                     f"{replica.tp}: broker {event.source} follows in epoch {entry.leader_epoch}, "
-                    f"broker {core.known.broker_id} leads in {leader.leader_epoch}",
+                    f"broker {core.state.broker_id} leads in {leader.leader_epoch}",
                 )  # fmt: skip
 
     def _strays(self, process: Process, core: Any) -> None:
@@ -361,7 +361,7 @@ def _made(connections: Any) -> set[Asked]:
         (number, call.header.correlation_id)
         for number, connection in connections.by_number.items()
         for call in connection.calls
-        if call.parts is not None and not isinstance(call, RepeatedProduce)
+        if call.parts is not None and not isinstance(call, FastProduce)
     }
 
 

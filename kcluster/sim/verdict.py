@@ -90,7 +90,7 @@ class Verdict:
                 try:
                     scan(replica.log)
                 except CorruptLogError as error:
-                    core.unsettled.damaged(replica, error)
+                    core.pending_work.damaged(replica, error)
                     has_found = True
         return has_found
 

@@ -161,7 +161,7 @@ class Watch:
 
     def _check_disk(self, process: Process, core: Any) -> None:
         """Check the segments on disk after a broker has started a retention check."""
-        if not core.has_image or core.known.is_closing or process.died_in_turn:
+        if not core.has_image or core.state.is_closing or process.died_in_turn:
             return
         kept = {
             (tp, bytes(replica.topic_id), base)

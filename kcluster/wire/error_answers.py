@@ -21,7 +21,7 @@ from kcluster.wire.message import Message, Struct
 from kcluster.wire.plan import fields_of
 from kcluster.wire.types import HIGHEST
 
-IsMeant = Callable[[Struct], bool]
+IsSelected = Callable[[Struct], bool]
 """Whether an error is meant for this topic of a request or a response."""
 
 S = TypeVar("S", bound=Struct)
@@ -115,25 +115,27 @@ def _named(cls: Any, asked: Any) -> list[Any]:
     ]
 
 
-def put_error(api_key: int, response: Message, error: int, is_meant: IsMeant | None = None) -> None:
+def put_error(
+    api_key: int, response: Message, error: int, is_selected: IsSelected | None = None
+) -> None:
     """Replace the results in a response by an error: all of them, or those of the topics that are
     meant."""
-    _put(response, error, is_meant)
+    _put(response, error, is_selected)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
 
 
-def _put(answer: Struct, error: int, is_meant: IsMeant | None) -> None:
-    if is_meant is not None and _is_topic(type(answer)):
-        if not is_meant(answer):
+def _put(answer: Struct, error: int, is_selected: IsSelected | None) -> None:
+    if is_selected is not None and _is_topic(type(answer)):
+        if not is_selected(answer):
             return
-        is_meant = None
+        is_selected = None
     for field in fields_of(type(answer)):
         if field.is_array:
             if _has_error(field.type):
                 for each in getattr(answer, field.name) or ():
-                    _put(each, error, is_meant)
-        elif is_meant is None:
+                    _put(each, error, is_selected)
+        elif is_selected is None:
             if field.name in _ERRORS:
                 setattr(answer, field.name, error)
             elif field.name in _BESIDE_AN_ERROR:
@@ -160,20 +162,20 @@ def has_topics(cls: type[Struct]) -> bool:
     )
 
 
-def divide(request: Message, is_meant: IsMeant) -> tuple[Message, Message | None]:
+def divide(request: Message, is_selected: IsSelected) -> tuple[Message, Message | None]:
     """Two requests in place of one: for the topics that are meant, and for the others. The second
     is None when there are no others, or when the request names topics only within other things."""
-    meant, others = request, request
+    selected, others = request, request
     has_others = False
     for field in fields_of(type(request)):
         if field.is_array and isinstance(field.type, type) and _is_topic(field.type):
-            meant, _ = split(meant, field.name, is_meant)
-            _, others = split(others, field.name, is_meant)
+            selected, _ = split(selected, field.name, is_selected)
+            _, others = split(others, field.name, is_selected)
             has_others = has_others or bool(getattr(others, field.name))
-    return meant, others if has_others else None
+    return selected, others if has_others else None
 
 
-def split(named: S, path: str, is_meant: Callable[[Any], bool]) -> tuple[S, S]:
+def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
     """Two copies of a struct. One list in the first copy has only the things that are meant, and in
     the second one only the others.
 
@@ -181,19 +183,19 @@ def split(named: S, path: str, is_meant: Callable[[Any], bool]) -> tuple[S, S]:
     `groups.topics`, and then the first copy has only those groups in which something is meant. A
     list that is null stays so in the second copy."""
     name, _, inner = path.partition(".")
-    meant, others = copy.copy(named), copy.copy(named)
+    selected, others = copy.copy(named), copy.copy(named)
     things = getattr(named, name)
     if inner:
-        parts = [split(thing, inner, is_meant) for thing in things]
-        setattr(meant, name, [part for part, _ in parts if getattr(part, inner)])
+        parts = [split(thing, inner, is_selected) for thing in things]
+        setattr(selected, name, [part for part, _ in parts if getattr(part, inner)])
         setattr(others, name, [rest for _, rest in parts])
     elif things is None:
-        setattr(meant, name, [])
+        setattr(selected, name, [])
     else:
-        marked = [(thing, is_meant(thing)) for thing in things]
-        setattr(meant, name, [thing for thing, is_one in marked if is_one])
+        marked = [(thing, is_selected(thing)) for thing in things]
+        setattr(selected, name, [thing for thing, is_one in marked if is_one])
         setattr(others, name, [thing for thing, is_one in marked if not is_one])
-    return meant, others
+    return selected, others
 
 
 def things_in(named: Struct, path: str) -> list[Any]:

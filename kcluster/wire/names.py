@@ -19,7 +19,7 @@ def api_key(text: str) -> int:
     """The key of an API that a user names: `Produce`, `produce`, `create-topics` or 19. Raises
     UsageError for any other text."""
     found = {_plain(api.name): api.key for api in APIS.values()}
-    return _meant("API", text, found, (api.name for api in APIS.values()))
+    return _find_code("API", text, found, (api.name for api in APIS.values()))
 
 
 def error_code(text: str) -> int:
@@ -27,7 +27,7 @@ def error_code(text: str) -> int:
     (NotLeaderOrFollowerException), or 6. Raises UsageError for any other text."""
     errors = [error for error in ErrorCode if error is not ErrorCode.NONE]
     found = {_plain(error.name): int(error) for error in errors}
-    return _meant("error", text, found, (error.name for error in errors))
+    return _find_code("error", text, found, (error.name for error in errors))
 
 
 def code_of(kind: type[E], what: str, text: str, example: str) -> E:
@@ -35,14 +35,14 @@ def code_of(kind: type[E], what: str, text: str, example: str) -> E:
     `DescribeConfigs` or 10. Raises UsageError for any other text. `what` is what the members are,
     and `example` is a command line with one."""
     found = {_plain(member.name): int(member) for member in kind}
-    return kind(_meant(what, text, found, (member.name for member in kind), example))
+    return kind(_find_code(what, text, found, (member.name for member in kind), example))
 
 
 def _plain(text: str) -> str:
     return re.sub(r"[\W_]|exception$", "", text.strip().lower())
 
 
-def _meant(
+def _find_code(
     what: str, text: str, found: Mapping[str, int], names: Iterable[str], example: str = EXAMPLE
 ) -> int:
     plain = _plain(text)

@@ -148,9 +148,9 @@ class Acceptor:
             # The listening sockets stay readable, so without a pause the loop would be busy here.
             for paused, _ in self._sockets:
                 self._loop.remove_reader(paused.fileno())
-            self._pause = self._loop.call_later(ACCEPT_PAUSE_S, self._go_on)
+            self._pause = self._loop.call_later(ACCEPT_PAUSE_S, self._accept_again)
 
-    def _go_on(self) -> None:
+    def _accept_again(self) -> None:
         self._reserve = _spare_descriptor()
         self._resume()
 

@@ -53,13 +53,13 @@ class Certificates:
         self._directory = directory
         self._path = str(directory / "broker.pem")
         self._client_auth = CLIENT_AUTH[client_auth]
-        self._version = self._look()
+        self._version = self._file_version()
         self._context = self._load()
 
     def context(self) -> ssl.SSLContext:
         """The settings for a new connection."""
         try:
-            version = self._look()
+            version = self._file_version()
             if version != self._version:
                 self._context = self._load()
                 self._version = version
@@ -68,7 +68,7 @@ class Certificates:
             pass
         return self._context
 
-    def _look(self) -> tuple[int, int]:
+    def _file_version(self) -> tuple[int, int]:
         status = os.stat(self._path)  # noqa: PTH116 - for each connection
         return status.st_ino, status.st_mtime_ns
 
@@ -154,9 +154,9 @@ class Handshakes:
             self._queue.append(handshake)
         else:  # finishing it is quick, and frees memory
             self._queue.appendleft(handshake)
-        self._go_on()
+        self._schedule_step()
 
-    def _go_on(self) -> None:
+    def _schedule_step(self) -> None:
         """Let the loop begin the next step, unless one is under way."""
         if self._queue and not self._is_busy:
             self._is_busy = True
@@ -168,7 +168,7 @@ class Handshakes:
             handshake = self._queue.popleft()
             handshake.is_queued = False
             self._step(handshake)
-            self._go_on()
+            self._schedule_step()
 
     def _step(self, handshake: Handshake) -> None:
         """Handle what the client has sent."""
@@ -219,7 +219,7 @@ class Handshakes:
                 self._finish(handshake)
             else:
                 self._await_client(handshake)
-        self._go_on()
+        self._schedule_step()
 
     def _allocate(self, handshake: Handshake) -> None:
         if len(self._begun) >= LIMITS.handshakes:

@@ -94,7 +94,7 @@ class KafkaServer:
         `descriptors_max` is the number of connections that the process has descriptors for. The
         limits that are functions may change, and are called for each new connection. With
         `has_sign_in`, a request may have only `sign_in_bytes_max` until a reply has
-        `has_signed_in`. `say` gets lines for the log file."""
+        `is_authenticated`. `say` gets lines for the log file."""
         self.loop = loop
         self.disk = disk
         self.request_bytes_max = request_bytes_max
@@ -167,7 +167,7 @@ class KafkaServer:
             connection = self.connections.get(reply.connection)
             if connection is not None:
                 connection.answer(reply.parts)
-                if reply.has_signed_in:
+                if reply.is_authenticated:
                     connection.signed_in()
                 if reply.mute_ms:
                     connection.mute(reply.mute_ms / 1000)

@@ -51,11 +51,11 @@ class ReadingRounds:
         if not self._is_armed:
             self._is_armed = True
             if len(self._queue) > SHORT_QUEUE:
-                self._loop.call_later(PAUSE_S, self._go_on)
+                self._loop.call_later(PAUSE_S, self._run_round)
             else:
-                self._loop.call_soon(self._loop.call_soon, self._go_on)
+                self._loop.call_soon(self._loop.call_soon, self._run_round)
 
-    def _go_on(self) -> None:
+    def _run_round(self) -> None:
         self._is_armed = False
         self._spent = 0
         self.is_spent = False

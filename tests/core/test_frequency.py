@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from kcluster.core.frequency import PERIOD_MS, SHOWN, Frequency
+from kcluster.core.frequency import PERIOD_MS, SHOWN, EventRateLimit
 
 
-def allowed(frequency: Frequency, begin_ms: int, count: int) -> int:
+def allowed(frequency: EventRateLimit, begin_ms: int, count: int) -> int:
     return sum(frequency.allows(begin_ms + number) for number in range(count))
 
 
 def test_rare_events_are_all_reported() -> None:
-    frequency = Frequency()
+    frequency = EventRateLimit()
     assert all(frequency.allows(number * PERIOD_MS // SHOWN) for number in range(100))
 
 
 def test_frequent_events_are_reported_again_after_a_quiet_period() -> None:
-    frequency = Frequency()
+    frequency = EventRateLimit()
     assert allowed(frequency, 0, 500) == SHOWN
     assert allowed(frequency, PERIOD_MS, 500) == 0
     assert allowed(frequency, 2 * PERIOD_MS, 1) == 0

@@ -30,12 +30,14 @@ def test_thousands_of_wrong_passwords_make_few_events_and_take_little_memory() -
     turn = turn_at(0)
     for number in range(1_000):
         user = f"{number}" + "x" * 10_000
-        refusals.sign_in(user, "127.0.0.1", "PLAIN", "there is no such user", turn)
+        refusals.authentication_failed(user, "127.0.0.1", "PLAIN", "there is no such user", turn)
     assert len(turn.traces) == SHOWN
     failed = turn.traces[0]
     assert isinstance(failed, SignInFailed) and len(failed.user) == NAME_CHARACTERS
     for minute in range(1, 2 * RECENT_MAX):
         turn = turn_at(minute * 60_000)
-        refusals.sign_in(f"{minute}", "127.0.0.1", "PLAIN", "the password is wrong", turn)
+        refusals.authentication_failed(
+            f"{minute}", "127.0.0.1", "PLAIN", "the password is wrong", turn
+        )
         assert len(turn.traces) == 1
     assert len(refusals._recent) == RECENT_MAX

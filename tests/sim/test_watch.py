@@ -147,7 +147,7 @@ def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
         with pytest.raises(InvariantViolated, match="answers when all have applied it"):
             checks.check_response(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
         core: Any = cluster.processes[id].core
-        core.known.has_image = False
+        core.state.has_image = False
     checks.check_response(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
 
 

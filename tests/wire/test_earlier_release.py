@@ -16,7 +16,7 @@ import pytest
 
 from kcluster.chaos.report import Figures
 from kcluster.chaos.report import Report as LoadReport
-from kcluster.core.log.compaction.job import Job, Outcome
+from kcluster.core.log.compaction.job import CompactionResult, Job
 from kcluster.core.metadata.records import Record
 from kcluster.core.traces import AnyTrace
 from kcluster.files.verify import Report as VerifyReport
@@ -38,7 +38,7 @@ KINDS: Final[dict[str, Any]] = {
     "answered": control.Answered,
     "cluster.json": ClusterFile,
     "compaction job": Job,
-    "compaction outcome": Outcome,
+    "compaction outcome": CompactionResult,
     "status": ClusterSnapshot,
     "verify": VerifyReport,
     "load report": LoadReport,

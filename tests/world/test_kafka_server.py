@@ -491,7 +491,7 @@ def signing_in(event: Any, turn: Turn) -> None:
     """The request `me` signs the client in."""
     echo(event, turn)
     if isinstance(event, Request) and event.frame[2:] == b"me":
-        turn.replies[-1].has_signed_in = True
+        turn.replies[-1].is_authenticated = True
 
 
 def test_only_clients_that_have_signed_in_may_send_large_requests(harness: Any) -> None:

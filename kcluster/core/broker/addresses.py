@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.turn import Origin
 
@@ -53,13 +53,13 @@ def endpoints(
     return found
 
 
-def advertised_controller(known: Known) -> int:
+def advertised_controller(state: BrokerState) -> int:
     """The broker that clients should send requests like CreateTopics to; -1 when none is running.
 
     Every running broker forwards them to the controller (KIP-590). So this is the broker that the
     client is connected to, or another one when this one is fenced."""
-    image = known.image
-    if image.is_alive(known.broker_id):
-        return known.broker_id
+    image = state.image
+    if image.is_alive(state.broker_id):
+        return state.broker_id
     alive = image.alive()
     return alive[0].id if alive else -1

@@ -30,7 +30,7 @@ from kcluster.wire import bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.broker.quotas.quotas import Stopwatch
 
 HELD_REQUESTS: Final = 1000
@@ -51,7 +51,7 @@ class LargeDue(Timer, msgspec.Struct):
 
 
 class Admission:
-    def __init__(self, broker: Parts, stopwatch: Stopwatch) -> None:
+    def __init__(self, broker: BrokerContext, stopwatch: Stopwatch) -> None:
         self._broker = broker
         self.stopwatch = stopwatch
         self._early: dict[Connection, None] = {}
@@ -76,7 +76,7 @@ class Admission:
         if source < 0:
             broker.connections.asked_over_bus(source, turn.now_ms)
             connection = broker.connections.of(source)
-        elif not broker.known.may_serve or message.number <= self._numbers.get(source, -1):
+        elif not broker.state.may_serve or message.number <= self._numbers.get(source, -1):
             return
         else:
             self._numbers[source] = message.number
@@ -91,12 +91,12 @@ class Admission:
         turn ends."""
         broker = self._broker
         if not connection.held:
-            if not broker.known.may_serve:
+            if not broker.state.may_serve:
                 # The broker has no metadata yet, or its metadata may be outdated (INV-19).
                 self._early[connection] = None
             elif (
                 (connection.gate is not None and not connection.gate.admits(frame, turn))
-                or requests.serve_repeated(broker, connection, frame, turn)
+                or requests.serve_on_fast_path(broker, connection, frame, turn)
                 or requests.serve(broker, connection, frame, turn, objects=self._ordinary_objects())
             ):
                 return
@@ -125,16 +125,16 @@ class Admission:
         connection.held.append(memoryview(bytearray(frame)))
         self._postponed[connection] = None
 
-        def go_on(turn: Turn) -> None:
+        def resume(turn: Turn) -> None:
             if connection in self._postponed:
                 del self._postponed[connection]
                 self._serve_held(connection, turn)
 
-        return go_on
+        return resume
 
     def large_due(self, event: LargeDue, turn: Turn) -> None:
         self._is_armed = False
-        if not self._large or not self._broker.known.may_serve:
+        if not self._large or not self._broker.state.may_serve:
             return
         connection = next(iter(self._large))
         del self._large[connection]
@@ -172,6 +172,6 @@ class Admission:
     def _ordinary_objects(self) -> int:
         """How many array elements and tagged fields a request may have without being large: enough
         to name every topic and partition of the cluster, and some more."""
-        image = self._broker.known.image
+        image = self._broker.state.image
         named = len(image.topics) + image.partition_count
         return min(LIMITS.ordinary_objects + 2 * named, LIMITS.request_objects)

@@ -30,14 +30,14 @@ from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
 from kcluster.core.broker.delayed_answers import DelayedAnswers
 from kcluster.core.broker.forwards import Forwards
 from kcluster.core.broker.groups import Groups
-from kcluster.core.broker.known import Known
-from kcluster.core.broker.members import Members
+from kcluster.core.broker.known import BrokerState
+from kcluster.core.broker.members import Peers
 from kcluster.core.broker.metadata_updates import MetadataUpdates
 from kcluster.core.broker.other_brokers import OtherBrokers
-from kcluster.core.broker.parts import Parts
+from kcluster.core.broker.parts import BrokerContext
 from kcluster.core.broker.producer_ids import ProducerIds
 from kcluster.core.broker.quotas.quotas import ClientQuotas, Stopwatch
-from kcluster.core.broker.readers import Readers
+from kcluster.core.broker.readers import FetchEvents
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
 from kcluster.core.broker.replicas import Replicas
 from kcluster.core.broker.roles import ApplyDue, Roles
@@ -46,7 +46,7 @@ from kcluster.core.broker.status import Status
 from kcluster.core.broker.traffic import TrafficCounts
 from kcluster.core.broker.transactional_requests import TransactionalRequests, TryAgain
 from kcluster.core.broker.transactions import Transactions
-from kcluster.core.broker.unsettled import Unsettled
+from kcluster.core.broker.unsettled import PendingWork
 from kcluster.core.broker.upkeep import Upkeep
 from kcluster.core.coordinators.groups.sessions import SessionsExpired
 from kcluster.core.log.partition_log import Restart
@@ -100,7 +100,7 @@ class BrokerCore:
         """`restart` says how the previous incarnation ended: "clean", "crash" or "lossy" (see
         `docs/guarantees.md`). `stopwatch` returns nanoseconds; it measures large requests, and
         those of clients with a quota."""
-        known = self.known = Known(broker_id, incarnation, settings, files)
+        state = self.state = BrokerState(broker_id, incarnation, settings, files)
         self._restart = Restart(restart)
         self._random = random
         self.has_started = False
@@ -109,72 +109,72 @@ class BrokerCore:
         may end."""
 
         traffic = TrafficCounts()
-        self.unsettled = unsettled = Unsettled(traffic)
+        self.pending_work = pending_work = PendingWork(traffic)
         self.deadlines = deadlines = Deadlines()
         self.checkpoints = Checkpoints(files)
-        self.replica_set = Replicas(known, random, self.checkpoints)
+        self.replica_set = Replicas(state, random, self.checkpoints)
         self.outgoing = OutgoingStreams(
             settings.int("replica.fetch.max.bytes"),
-            unsettled.damaged,
+            pending_work.damaged,
             are_followers_read=settings.text("replica.selector.class") == RACK_AWARE_SELECTOR,
         )
         self.incoming = IncomingStreams(
             settings.int("replica.fetch.backoff.ms"),
-            unsettled.mark_dirty,
+            pending_work.mark_dirty,
             _refused_bytes,
-            known.first_number,
+            state.first_number,
         )
         session_ms = settings.int("broker.session.timeout.ms")
         heartbeat_ms = min(settings.int("broker.heartbeat.interval.ms"), max(session_ms // 3, 1))
         self.channel = ControllerChannel(
-            known,
+            state,
             bus.Register(broker_id, incarnation, host, port, endpoint, restart, [], rack),
             heartbeat_ms,
             self.replica_set.log_ends,
         )
         # A new controller waits for the heartbeats of all brokers.
-        self.members = Members(known, self.channel.heartbeat)
+        self.peers = Peers(state, self.channel.heartbeat)
         self.roles = Roles(
-            known, unsettled, self.members, self.replica_set, self.outgoing, self.incoming,
+            state, pending_work, self.peers, self.replica_set, self.outgoing, self.incoming,
             self.channel, self._role_changed,
         )  # fmt: skip
 
-        forwards = Forwards(known, deadlines)
-        bus_requests = BusRequests(known, self.members, deadlines)
-        producer_ids = ProducerIds(known, deadlines)
+        forwards = Forwards(state, deadlines)
+        bus_requests = BusRequests(state, self.peers, deadlines)
+        producer_ids = ProducerIds(state, deadlines)
         self.connections = Connections(files)
-        self.groups = Groups(known, unsettled, forwards, random, lambda: self.parts.shares)
+        self.groups = Groups(state, pending_work, forwards, random, lambda: self.context.shares)
         self.transactions = Transactions(
-            known, unsettled, forwards, deadlines, producer_ids, bus_requests
+            state, pending_work, forwards, deadlines, producer_ids, bus_requests
         )
-        self.parts = Parts(
-            known=known,
-            unsettled=unsettled,
+        self.context = BrokerContext(
+            state=state,
+            pending_work=pending_work,
             traffic=traffic,
             deadlines=deadlines,
             connections=self.connections,
             quotas=ClientQuotas(settings, stopwatch),
-            members=self.members,
+            peers=self.peers,
             other_brokers=OtherBrokers(),
             delayed_answers=DelayedAnswers(deadlines),
             forwards=forwards,
             bus_requests=bus_requests,
             producer_ids=producer_ids,
             refused_first_batches=RefusedFirstBatches(),
-            readers=Readers(known),
+            fetch_events=FetchEvents(state),
             groups=self.groups,
             transactions=self.transactions,
             transactional_requests=TransactionalRequests(self.transactions, deadlines),
         )
-        self.admission = Admission(self.parts, stopwatch)
-        self.status = Status(known, self.replica_set, self.connections, traffic, self.transactions)
+        self.admission = Admission(self.context, stopwatch)
+        self.status = Status(state, self.replica_set, self.connections, traffic, self.transactions)
         self.upkeep = Upkeep(
-            self.parts, self.replica_set, self.checkpoints, self.roles, self.outgoing,
+            self.context, self.replica_set, self.checkpoints, self.roles, self.outgoing,
             self.incoming, self.channel,
         )  # fmt: skip
-        self.shutdown = Shutdown(known, self.checkpoints, self.roles, self.channel)
+        self.shutdown = Shutdown(state, self.checkpoints, self.roles, self.channel)
         self.metadata = MetadataUpdates(
-            self.parts, self.replica_set, self.roles, self.outgoing, self.channel,
+            self.context, self.replica_set, self.roles, self.outgoing, self.channel,
             self.upkeep.compactions,
         )  # fmt: skip
 
@@ -186,14 +186,14 @@ class BrokerCore:
             LargeDue: self.admission.large_due,
             Received: self._received,
             Disconnected: self._disconnected,
-            ConnectionFailed: lambda event, turn: refusals.sign_in(
+            ConnectionFailed: lambda event, turn: refusals.authentication_failed(
                 "", event.address, "", event.cause, turn
             ),
             Synced: self._synced,
             StoodStill: self._stood_still,
             Expired: self.deadlines.expired,
-            SessionsExpired: self.groups.look_at_sessions,
-            LoadShard: lambda event, turn: load_shard(unsettled, event, turn),
+            SessionsExpired: self.groups.check_sessions,
+            LoadShard: lambda event, turn: load_shard(pending_work, event, turn),
             TryAgain: lambda event, turn: event.request.serve(turn),
             PushWatermarks: lambda _, turn: self.outgoing.urgent_watermarks_due(),
             ThrottleDue: lambda _, turn: self.outgoing.throttle_due(),
@@ -216,16 +216,16 @@ class BrokerCore:
             bus.MetadataDelta: self._metadata_changed,
             bus.HeartbeatReply: self._heartbeat_answered,
             bus.PartitionAltered: lambda m, r, turn: self._mark_all(self.channel.altered(m, turn)),
-            bus.ProducerIdBlock: lambda m, r, turn: self.parts.producer_ids.answered(m, turn),
-            bus.Forwarded: lambda m, r, turn: self.parts.forwards.answered(
+            bus.ProducerIdBlock: lambda m, r, turn: self.context.producer_ids.answered(m, turn),
+            bus.Forwarded: lambda m, r, turn: self.context.forwards.answered(
                 m, memoryview(r.payload[0]) if r.payload else None, turn
             ),
             bus.AreYouThere: lambda m, r, turn: turn.send(r.source, bus.HereIAm(m.number)),
             bus.HereIAm: self._is_here,
             bus.KafkaRequest: self.admission.received,
-            bus.KafkaResponse: self.parts.bus_requests.answered,
+            bus.KafkaResponse: self.context.bus_requests.answered,
             bus.ShareRequest: self._share_commands,
-            bus.ShareResponse: self.parts.bus_requests.answered,
+            bus.ShareResponse: self.context.bus_requests.answered,
             monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
@@ -245,21 +245,26 @@ class BrokerCore:
     # --- for the process and the simulator ------------------------------------------------
 
     @property
+    def known(self) -> BrokerState:
+        """The former name of `state`, which `processes/` still uses."""
+        return self.state
+
+    @property
     def epoch(self) -> int:
         """The broker epoch, -1 while it is not registered."""
-        return self.known.broker_epoch
+        return self.state.broker_epoch
 
     @property
     def image(self) -> ClusterImage:
-        return self.known.image
+        return self.state.image
 
     @property
     def has_image(self) -> bool:
-        return self.known.has_image
+        return self.state.has_image
 
     @property
     def replicas(self) -> dict[TopicPartition, Replica]:
-        return self.known.replicas
+        return self.state.replicas
 
     # --- events ---------------------------------------------------------------------------
 
@@ -268,10 +273,10 @@ class BrokerCore:
         if self.has_started:
             return
         self.has_started = True
-        if self.known.security.has_acls:
-            from kcluster.core.broker.rights.rights import Rights  # noqa: PLC0415 - often not needed
+        if self.state.security.has_acls:
+            from kcluster.core.broker.rights.rights import Authorization  # noqa: PLC0415 - often not needed
 
-            self.parts.rights = Rights(self.known)
+            self.context.authorization = Authorization(self.state)
         # If the process ends without a controlled shutdown from here on, the marker is missing.
         turn.disk.append(Delete(CLEAN_SHUTDOWN))
         self.checkpoints.load()
@@ -283,7 +288,7 @@ class BrokerCore:
         if not self.has_started:
             self.start(turn)
         kind = type(event)
-        if self.known.is_closing and (self.shutdown.is_complete or kind in self.upkeep.events):
+        if self.state.is_closing and (self.shutdown.is_complete or kind in self.upkeep.events):
             # The logs are closed and must not change any more.
             return
         route = self._events.get(kind)
@@ -297,14 +302,14 @@ class BrokerCore:
         token_keys: Callable[[], Any],
         salt_secret: str,
     ) -> None:
-        """Serve only TCP clients that have signed in. For the arguments see `SignIns`."""
+        """Serve only TCP clients that have signed in. For the arguments see `Authenticator`."""
         from kcluster.core.broker.sign_in import (  # noqa: PLC0415 - most clusters have no sign-in
+            Authenticator,
             CheckEnded,
-            SignIns,
         )
 
-        self.connections.gate_of = SignIns(
-            self.known, self.connections, self.deadlines, random, work, self.admission.serve,
+        self.connections.gate_of = Authenticator(
+            self.state, self.connections, self.deadlines, random, work, self.admission.serve,
             token_keys, salt_secret,
         ).begin  # fmt: skip
         self._events[CheckEnded] = CheckEnded.ended
@@ -321,37 +326,37 @@ class BrokerCore:
             self.replica_set.settled()
         if roles.has_applied:
             roles.create_deferred(turn)
-        unsettled = self.unsettled
-        while unsettled.replicas:
-            dirty, unsettled.replicas = unsettled.replicas, []
+        pending_work = self.pending_work
+        while pending_work.replicas:
+            dirty, pending_work.replicas = pending_work.replicas, []
             for replica in dirty:
                 replica.is_dirty = False
                 # The replica may have been deleted, and created anew, in this very turn.
-                if self.known.replicas.get(replica.tp) is replica:
+                if self.state.replicas.get(replica.tp) is replica:
                     self._settle(replica, turn)
         for peer in self.outgoing.peers.values():
             if peer.queue:
                 self.outgoing.push(peer, turn)
-        if unsettled.with_tail:
-            for replica in unsettled.with_tail:
+        if pending_work.with_tail:
+            for replica in pending_work.with_tail:
                 if replica.leader is not None:
                     replica.leader.forget_tail()
                 if replica.log.written_end < replica.log.log_end_offset:
                     # A coordinator has appended this just now, because its last record was
                     # committed. `settle` is called again after the write.
-                    unsettled.mark_dirty(replica)
-            unsettled.with_tail.clear()
+                    pending_work.mark_dirty(replica)
+            pending_work.with_tail.clear()
         if incoming.to_ack or incoming.to_open:
             incoming.send(turn)
         if self.checkpoints.moved_starts:
             self.checkpoints.write_moved_starts(turn)
         if roles.proposing:
             roles.propose(turn)
-        while unsettled.woken:
-            woken, unsettled.woken = unsettled.woken, {}
+        while pending_work.woken:
+            woken, pending_work.woken = pending_work.woken, {}
             for waiter in woken:
                 waiter.retry(turn)
-        if self.known.is_closing:
+        if self.state.is_closing:
             self.shutdown.settle(turn)
             self.has_stopped = self.shutdown.is_complete
         if compactions.swap is not None:
@@ -376,7 +381,7 @@ class BrokerCore:
             leader.moved(position, turn.now_ms)
             leader.waiting_for_write.reach(turn, position)
         before = log.high_watermark
-        if leader.advance(turn.now_ms, self.known.lag_max_ms, self.members):
+        if leader.advance(turn.now_ms, self.state.lag_max_ms, self.peers):
             high_watermark = log.high_watermark
             if before <= leader.epoch_start_offset < high_watermark:
                 turn.trace(traces.FirstCommitted(*replica.tp, leader.leader_epoch, high_watermark))
@@ -385,11 +390,11 @@ class BrokerCore:
                 for waiter in leader.fetches:
                     waiter.wake()
         if leader.deletions.entries:
-            low_watermark = leader.low_watermark(log.log_start_offset, self.known.image.is_alive)
+            low_watermark = leader.low_watermark(log.log_start_offset, self.state.image.is_alive)
             leader.deletions.reach(turn, low_watermark)
         self.outgoing.offer(leader, turn)
         if len(leader.maximal_isr) < len(leader.replicas):
-            self.roles.look_for_joiners(replica, turn)
+            self.roles.expand_isr(replica, turn)
 
     def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         """A disk operation other than an append failed. Take the log that it belongs to offline."""
@@ -406,9 +411,9 @@ class BrokerCore:
         else:
             turn.trace(traces.Warned(f"{errno_name(errno)} on {path}"))
         for tp in self.checkpoints.failed(path):
-            if tp in self.known.replicas:
+            if tp in self.state.replicas:
                 self.roles.take_offline(
-                    self.known.replicas[tp], turn, f"{errno_name(errno)} on {path}"
+                    self.state.replicas[tp], turn, f"{errno_name(errno)} on {path}"
                 )
 
     # --- clients --------------------------------------------------------------------------
@@ -417,19 +422,19 @@ class BrokerCore:
         connection = self.connections.disconnected(event.connection)
         if connection is not None:
             self.admission.disconnected(connection)
-        if self.parts.used_shares is not None:
-            self.parts.used_shares.disconnected(event.connection, turn)
+        if self.context.used_shares is not None:
+            self.context.used_shares.disconnected(event.connection, turn)
 
     # --- share groups ---------------------------------------------------------------------
 
     def _share_commands(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
-        if received.payload and received.source in self.known.image.brokers:
-            self.parts.shares.states.received(message, received, turn)
+        if received.payload and received.source in self.state.image.brokers:
+            self.context.shares.states.received(message, received, turn)
 
     def _describe_shares(
         self, message: monitoring.DescribeShares, received: Received, turn: Turn
     ) -> None:
-        shares = self.parts.used_shares
+        shares = self.context.used_shares
         described = [] if shares is None else shares.describe(message.group, turn)
         turn.send(received.source, monitoring.Shares(message.request, described))
 
@@ -437,15 +442,15 @@ class BrokerCore:
 
     def _received(self, event: Received, turn: Turn) -> None:
         route = self._messages.get(type(event.message))
-        if route is None or not self.members.is_from_running_process(event, turn):
+        if route is None or not self.peers.is_from_running_process(event, turn):
             return
         route(event.message, event, turn)
 
     def _announced(self, message: bus.Announce, received: Received, turn: Turn) -> None:
         for process in message.processes:
-            is_new = self.members.started(process.id, process.incarnation)
+            is_new = self.peers.started(process.id, process.incarnation)
             if is_new and process.id == COORDINATOR:
-                if self.known.broker_epoch >= 0:
+                if self.state.broker_epoch >= 0:
                     self.channel.heartbeat(turn)
                 else:
                     self.channel.register(turn)
@@ -453,39 +458,39 @@ class BrokerCore:
     def _died(self, message: bus.Died, received: Received, turn: Turn) -> None:
         """An incarnation of a process has ended. A later one may already be running (REP-6)."""
         id, incarnation = message.id, message.incarnation
-        if id == self.known.broker_id or not self.members.ended(id, incarnation):
+        if id == self.state.broker_id or not self.peers.ended(id, incarnation):
             return
         if id == COORDINATOR:
             return
-        self.parts.bus_requests.broker_died(id, turn)
+        self.context.bus_requests.broker_died(id, turn)
         peer = self.outgoing.peers.get(id)
         if peer is not None and peer.incarnation <= incarnation:
             self.outgoing.drop_peer(id)
-        if not self.members.has_successor(id, incarnation):
+        if not self.peers.has_successor(id, incarnation):
             self.incoming.leader_died(id, turn)
 
     def _is_here(self, message: bus.HereIAm, received: Received, turn: Turn) -> None:
-        self.parts.other_brokers.replied(received.source, message.number)
-        self.parts.delayed_answers.check(turn)
+        self.context.other_brokers.replied(received.source, message.number)
+        self.context.delayed_answers.check(turn)
 
     def _registered(self, message: bus.Registered, received: Received, turn: Turn) -> None:
         if self.metadata.registered(message, received, turn):
-            self._look_at_membership(turn)
+            self._check_readiness(turn)
 
     def _metadata_changed(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> None:
         if self.metadata.changed(message, received, turn):
-            self._look_at_membership(turn)
+            self._check_readiness(turn)
 
     def _refused(self, message: bus.RegisterRefused, received: Received, turn: Turn) -> None:
-        if message.incarnation == self.known.incarnation and self.known.broker_epoch < 0:
+        if message.incarnation == self.state.incarnation and self.state.broker_epoch < 0:
             turn.trace(traces.Warned(f"the controller refused the registration: {message.reason}"))
 
     def _heartbeat_answered(
         self, message: bus.HeartbeatReply, received: Received, turn: Turn
     ) -> None:
         self.channel.heartbeat_answered(message, turn)
-        self.parts.forwards.controller_answers(turn, received.source_epoch)
-        self._look_at_membership(turn)
+        self.context.forwards.controller_answers(turn, received.source_epoch)
+        self._check_readiness(turn)
         self.shutdown.look(turn)
 
     def _stood_still(self, event: StoodStill, turn: Turn) -> None:
@@ -494,23 +499,23 @@ class BrokerCore:
         self.channel.stood_still(turn)
         self.groups.sessions.stood_still(turn)
 
-    def _look_at_membership(self, turn: Turn) -> None:
+    def _check_readiness(self, turn: Turn) -> None:
         """Begin to serve clients when this broker is unfenced and has all metadata, and continue
         when the controller has confirmed that it is still registered."""
-        member = self.known.image.brokers.get(self.known.broker_id)
+        member = self.state.image.brokers.get(self.state.broker_id)
         if (
-            not self.known.is_ready
+            not self.state.is_ready
             and member is not None
-            and member.broker_epoch == self.known.broker_epoch
+            and member.broker_epoch == self.state.broker_epoch
             and not member.is_fenced
         ):
-            self.known.is_ready = True
-            turn.send(SUPERVISOR, bus.Ready(self.known.broker_id, self.known.incarnation))
-        if self.known.may_serve:
+            self.state.is_ready = True
+            turn.send(SUPERVISOR, bus.Ready(self.state.broker_id, self.state.incarnation))
+        if self.state.may_serve:
             self.admission.serve_waiting(turn)
 
     def _freeze(self, message: bus.Freeze, received: Received, turn: Turn) -> None:
-        self.known.is_frozen = True
+        self.state.is_frozen = True
 
     def _set_faults(self, message: SetFaults, received: Received, turn: Turn) -> None:
         faults = {
@@ -518,17 +523,17 @@ class BrokerCore:
             for number, fault in message.faults.items()
             if isinstance(fault, RequestFault)
         }
-        present = self.parts.request_faults
+        present = self.context.request_faults
         if present is None and faults:
             from kcluster.core.broker.request_faults import (  # noqa: PLC0415 - rarely needed
                 RequestFaults,
             )
 
             present = RequestFaults(
-                self.known, self.parts.members, self.deadlines, self._random,
-                self.parts.refused_first_batches, self.admission.postpone,
+                self.state, self.context.peers, self.deadlines, self._random,
+                self.context.refused_first_batches, self.admission.postpone,
             )  # fmt: skip
-        self.parts.request_faults = present if faults else None
+        self.context.request_faults = present if faults else None
         if present is not None:
             present.set(faults, turn)
 
@@ -538,23 +543,23 @@ class BrokerCore:
         """Begin or end to coordinate the ids of this partition, if it belongs to a coordinator."""
         self.groups.role_changed(replica, turn)
         self.transactions.role_changed(replica, turn)
-        if self.parts.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
-            self.parts.shares.role_changed(replica, turn)
+        if self.context.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
+            self.context.shares.role_changed(replica, turn)
 
     def _acknowledged(self, message: bus.Ack, received: Received, turn: Turn) -> None:
         for replica in self.outgoing.acknowledged(
             received.source, received.source_epoch, message.entries, turn
         ):
-            self.unsettled.mark_dirty(replica)
+            self.pending_work.mark_dirty(replica)
 
     def _mark_all(self, replicas: Iterable[Replica]) -> None:
         for replica in replicas:
-            self.unsettled.mark_dirty(replica)
+            self.pending_work.mark_dirty(replica)
 
     def _synced(self, event: Synced, turn: Turn) -> None:
         replica = self.replica_set.synced(event, turn)
         if replica is not None:
-            self.unsettled.mark_dirty(replica)
+            self.pending_work.mark_dirty(replica)
         self.shutdown.synced(event)
 
 

@@ -26,8 +26,8 @@ from kcluster.wire.frame import SIZE, parse_response_header, request_frame
 from kcluster.wire.message import Message, decode
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.members import Members
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.members import Peers
 
 RESPONSE_MS: Final = 3_000
 """How long a broker waits for a response from another broker."""
@@ -49,13 +49,13 @@ class Unanswered(Waiter):
 
 
 class BusRequests:
-    def __init__(self, known: Known, members: Members, deadlines: Deadlines) -> None:
-        self._known = known
-        self._members = members
+    def __init__(self, state: BrokerState, peers: Peers, deadlines: Deadlines) -> None:
+        self._state = state
+        self._peers = peers
         self._deadlines = deadlines
         self._unanswered: dict[int, Unanswered] = {}
         """By correlation id."""
-        self._next_number = known.first_number
+        self._next_number = state.first_number
 
     def send(self, turn: Turn, broker_id: int, request: Message, done: OnResponse) -> None:
         """Send a request to a broker, in the highest version. `done` is called once, in a later
@@ -85,9 +85,9 @@ class BusRequests:
         self._next_number += 1
         # Correlation ids have 32 bits, with a sign. A late response to the previous incarnation
         # must not be taken for one to this incarnation.
-        correlation = (self._known.incarnation & 0x7FF) << 20 | number & 0xFFFFF
+        correlation = (self._state.incarnation & 0x7FF) << 20 | number & 0xFFFFF
         waiting = self._unanswered[correlation] = Unanswered(self, correlation, broker_id, done)
-        wait_ms = 1 if self._members.is_dead(broker_id) else RESPONSE_MS
+        wait_ms = 1 if self._peers.is_dead(broker_id) else RESPONSE_MS
         self._deadlines.add(turn, wait_ms, waiting)
         return number, correlation
 

@@ -19,7 +19,7 @@ from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.replication.replica import Replica
 
@@ -28,11 +28,11 @@ Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 
 
 def clean_up(
-    message: CleanUp, known: Known, compactions: Compactions, retain: Retain, turn: Turn
+    message: CleanUp, state: BrokerState, compactions: Compactions, retain: Retain, turn: Turn
 ) -> CleanedUp:
     replicas = [
         replica
-        for tp, replica in known.replicas.items()
+        for tp, replica in state.replicas.items()
         if (tp.topic in message.topics if message.topics else tp.topic not in INTERNAL_TOPICS)
     ]
     before = {

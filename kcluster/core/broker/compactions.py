@@ -36,8 +36,8 @@ from kcluster.wire import bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.replication.replica import Replica
 
 FAILURE_PAUSE: Final = 4
@@ -71,9 +71,11 @@ class Running(msgspec.Struct):
 
 
 class Compactions:
-    def __init__(self, known: Known, unsettled: Unsettled, checkpoints: Checkpoints) -> None:
-        self._known = known
-        self._unsettled = unsettled
+    def __init__(
+        self, state: BrokerState, pending_work: PendingWork, checkpoints: Checkpoints
+    ) -> None:
+        self._state = state
+        self._pending_work = pending_work
         self._checkpoints = checkpoints
         self._backoff_ms = 0
         """`log.cleaner.backoff.ms` when the timer was last started; 0 before the first time."""
@@ -83,30 +85,32 @@ class Compactions:
         self.swap: tuple[Replica, Swap] | None = None
         self._passed_over: dict[TopicPartition, int] = {}
         """Logs whose compaction failed, and the time (`now_ms`) until which each has to wait."""
-        self.idle_looks = 0
+        self.idle_checks = 0
         """How often the broker has looked for a log to compact, and found none."""
         self.failures = 0
         """How many compactions have failed since the broker started."""
-        self.events: dict[type[Any], Callable[[Any, Turn], None]] = {CompactionDue: self._look}
+        self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
+            CompactionDue: self._check_logs
+        }
 
     def begin(self, turn: Turn) -> None:
-        if self._known.settings.bool("log.cleaner.enable"):
-            self._look_after_backoff(turn)
+        if self._state.settings.bool("log.cleaner.enable"):
+            self._check_after_backoff(turn)
 
     def configure(self, turn: Turn) -> None:
         """Apply a changed `log.cleaner.backoff.ms` at once, instead of waiting until the old
         interval has passed."""
         if self._backoff_ms and self._backoff_ms != self._configured_backoff_ms():
-            self._look_after_backoff(turn)
+            self._check_after_backoff(turn)
 
     @property
     def is_enabled(self) -> bool:
         return self._backoff_ms > 0
 
-    def look_now(self, turn: Turn) -> None:
+    def check_now(self, turn: Turn) -> None:
         """Look for logs to compact without waiting for the backoff."""
         if self.is_enabled:
-            self._look_after(turn, 0)
+            self._check_after(turn, 0)
 
     def hurry(self, replicas: Iterable[Replica], turn: Turn) -> set[TopicPartition]:
         """Compact these logs without waiting for the backoff, if they are due. Returns those whose
@@ -116,7 +120,7 @@ class Compactions:
         is_busy = self._running is not None or self.swap is not None
         due = {replica.tp for replica in replicas if self._is_wanted(replica, turn)}
         if due and not is_busy:
-            self.look_now(turn)
+            self.check_now(turn)
         return due
 
     def _is_wanted(self, replica: Replica, turn: Turn) -> bool:
@@ -128,29 +132,29 @@ class Compactions:
         try:
             found = plan.plan(log, turn)
         except CorruptLogError as error:
-            self._unsettled.damaged(replica, error)
+            self._pending_work.damaged(replica, error)
             return False
         return found.is_due if found is not None else plan.waits_for_sync(log)
 
     def _configured_backoff_ms(self) -> int:
-        return max(self._known.settings.int("log.cleaner.backoff.ms"), LEAST_BACKOFF_MS)
+        return max(self._state.settings.int("log.cleaner.backoff.ms"), LEAST_BACKOFF_MS)
 
-    def _look_after(self, turn: Turn, delay_ms: int) -> None:
+    def _check_after(self, turn: Turn, delay_ms: int) -> None:
         """Look for a log to compact after `delay_ms`, and not earlier."""
         self._clock += 1
         turn.after(delay_ms, CompactionDue(self._clock))
 
-    def _look_after_backoff(self, turn: Turn) -> None:
+    def _check_after_backoff(self, turn: Turn) -> None:
         self._backoff_ms = self._configured_backoff_ms()
-        self._look_after(turn, self._backoff_ms)
+        self._check_after(turn, self._backoff_ms)
 
-    def _look(self, event: CompactionDue, turn: Turn) -> None:
+    def _check_logs(self, event: CompactionDue, turn: Turn) -> None:
         if event.clock != self._clock:
             return
-        self._look_after_backoff(turn)
+        self._check_after_backoff(turn)
         if self._running is not None:
             self._ask(turn, self._running.number)
-        elif self.swap is None and self._known.is_ready and not self._known.is_frozen:
+        elif self.swap is None and self._state.is_ready and not self._state.is_frozen:
             self._start(turn)
 
     def _start(self, turn: Turn) -> None:
@@ -159,7 +163,7 @@ class Compactions:
         self._passed_over = {
             tp: end_ms for tp, end_ms in self._passed_over.items() if end_ms > turn.now_ms
         }
-        for replica in self._known.replicas.values():
+        for replica in self._state.replicas.values():
             if (
                 replica.offline
                 or not replica.log.config.is_compacted
@@ -169,21 +173,21 @@ class Compactions:
             try:
                 found = plan.plan(replica.log, turn)
             except CorruptLogError as error:
-                self._unsettled.damaged(replica, error)
+                self._pending_work.damaged(replica, error)
                 continue
             if found is not None and found.is_due:
                 candidates.append((found.is_overdue, found.dirty_ratio, replica, found))
             waits_for_sync |= found is None and plan.waits_for_sync(replica.log)
         if not candidates:
             if waits_for_sync:
-                self._look_after(turn, min(SYNC_MS, self._backoff_ms))
+                self._check_after(turn, min(SYNC_MS, self._backoff_ms))
             else:
-                self.idle_looks += 1
+                self.idle_checks += 1
             return
         _, _, replica, chosen = max(candidates, key=lambda candidate: candidate[:2])
         self._number += 1
         self._running = Running(self._number, replica, chosen, replica.log.losses)
-        map_bytes = self._known.settings.int("log.cleaner.dedupe.buffer.size")
+        map_bytes = self._state.settings.int("log.cleaner.dedupe.buffer.size")
         job = chosen.job(self._number, turn.wall_ms, map_bytes)
         # The compactor writes the outcome file. Delete the previous one, which this process may
         # still have open.
@@ -192,28 +196,28 @@ class Compactions:
         self._ask(turn, self._number)
 
     def _ask(self, turn: Turn, number: int) -> None:
-        known = self._known
+        state = self._state
         turn.send(
             SUPERVISOR,
-            bus.StartCompaction(known.broker_id, known.incarnation, number),
+            bus.StartCompaction(state.broker_id, state.incarnation, number),
         )
-        self._look_after(turn, REPEAT_MS)
+        self._check_after(turn, REPEAT_MS)
 
     def ended(self, message: bus.CompactionEnded, received: Received, turn: Turn) -> None:
         running = self._running
         if running is None or message.number != running.number or received.source != SUPERVISOR:
             return
         self._running = None
-        known, replica, log = self._known, running.replica, running.plan.log
-        if known.is_closing:
+        state, replica, log = self._state, running.replica, running.plan.log
+        if state.is_closing:
             # The logs are closed. The next start deletes the compactor's files.
             return
-        self._look_after(turn, 0)
-        if known.replicas.get(replica.tp) is not replica or replica.offline:
+        self._check_after(turn, 0)
+        if state.replicas.get(replica.tp) is not replica or replica.offline:
             # The replica was deleted. Its directory may belong to a new replica by now, or have
             # only the compactor's files in it.
             self._tidy(turn, log.directory)
-            if all(name.endswith(files.CLEANED) for name in known.files.list(log.directory)):
+            if all(name.endswith(files.CLEANED) for name in state.files.list(log.directory)):
                 turn.disk.append(Delete(log.directory))
             return
         if log.losses != running.losses:
@@ -228,29 +232,29 @@ class Compactions:
             return
         if outcome.damage:
             # Take the log offline, as after a read that finds damage (C3).
-            self._unsettled.damaged(replica, CorruptLogError(outcome.damage))
+            self._pending_work.damaged(replica, CorruptLogError(outcome.damage))
             self._tidy(turn, log.directory)
             return
         swap = Swap(log, outcome, running.plan.segments)
         swap.prepare(turn)
         self.swap = replica, swap
 
-    def _outcome(self, message: bus.CompactionEnded) -> files.Outcome:
+    def _outcome(self, message: bus.CompactionEnded) -> files.CompactionResult:
         if message.status:
             raise CorruptLogError(f"the compactor ended with status {message.status}")
-        outcome = files.read_outcome(self._known.files)
+        outcome = files.read_outcome(self._state.files)
         if outcome.number != message.number:
             raise CorruptLogError(f"the outcome file belongs to job {outcome.number}")
         return outcome
 
     def _failed(self, turn: Turn, replica: Replica, why: str) -> None:
         self.failures += 1
-        self._look_after_backoff(turn)
+        self._check_after_backoff(turn)
         self._passed_over[replica.tp] = turn.now_ms + FAILURE_PAUSE * self._backoff_ms
         turn.trace(traces.Warned(f"{replica.tp} was not compacted: {why}"))
 
     def _tidy(self, turn: Turn, directory: str) -> None:
-        delete_cleaned(self._known.files, directory, turn)
+        delete_cleaned(self._state.files, directory, turn)
 
     # --- within a turn ----------------------------------------------------------------------
 
@@ -271,17 +275,17 @@ class Compactions:
             or replica.log.failure
             or swap.stage is Stage.CANCELLED
             # The replica was deleted in this turn, and another may have its name.
-            or self._known.replicas.get(replica.tp) is not replica
+            or self._state.replicas.get(replica.tp) is not replica
         ):
             self.swap = None
         elif swap.stage is Stage.FAILED:
             self.swap = None
             self._failed(turn, replica, "its sync failed")
             swap.cancel(turn)
-        elif swap.stage is Stage.READY and not self._known.is_closing:
+        elif swap.stage is Stage.READY and not self._state.is_closing:
             swap.replace(turn)
         elif swap.stage is Stage.DONE:
             self.swap = None
             turn.trace(swap.trace())
-            self._checkpoints.write_first_dirty(turn, self._known.replicas.values())
-            self._look_after(turn, 0)
+            self._checkpoints.write_first_dirty(turn, self._state.replicas.values())
+            self._check_after(turn, 0)

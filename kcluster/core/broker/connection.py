@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from kcluster.wire.security import ANONYMOUS
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.fetch_form import FetchForm
-    from kcluster.core.broker.produce_form import ProduceForm
+    from kcluster.core.broker.fetch_form import FetchTemplate
+    from kcluster.core.broker.produce_form import ProduceTemplate
     from kcluster.core.turn import Origin, Part, Turn
 
 OTHER_BROKER: Final = -1
@@ -21,7 +21,7 @@ NAME_CHARACTERS: Final = 200
 
 
 class OpenRequest(Protocol):
-    """A request that has not been answered yet: a `Call` or a `RepeatedProduce`."""
+    """A request that has not been answered yet: a `Call` or a `FastProduce`."""
 
     @property
     def connection(self) -> Connection: ...
@@ -62,14 +62,14 @@ class Connection:
         "bus_id",
         "calls",
         "client_id",
-        "fetches",
-        "forms",
+        "fetch_templates",
         "gate",
         "has_fetched",
         "held",
         "number",
         "origin",
         "postponed",
+        "produce_templates",
         "software",
         "software_version",
         "user",
@@ -83,9 +83,9 @@ class Connection:
         self.origin = origin
         self.calls: deque[OpenRequest] = deque()
         """The requests that are not answered yet, the oldest first."""
-        self.forms: list[ProduceForm] = []
+        self.produce_templates: list[ProduceTemplate] = []
         """The forms of Produce requests that the client may repeat."""
-        self.fetches: list[FetchForm] = []
+        self.fetch_templates: list[FetchTemplate] = []
         """The forms of Fetch requests that the client may repeat."""
         self.has_fetched = False
         """Whether the client has sent a Fetch request."""

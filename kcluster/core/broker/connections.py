@@ -218,12 +218,12 @@ class Connections:
         elif self.by_number.pop(connection.number, None) is not None:
             turn.send(connection.bus_id, bus.KafkaResponse())  # a response without a frame
 
-    def forget_forms(self) -> None:
+    def forget_templates(self) -> None:
         """Let all connections forget the requests that they may repeat. The next ones are checked
         anew."""
         for connection in self.by_number.values():
-            connection.forms.clear()
-            connection.fetches.clear()
+            connection.produce_templates.clear()
+            connection.fetch_templates.clear()
 
     def asked_over_bus(self, source: int, now_ms: int) -> None:
         """Note that a client on ZeroMQ has sent a Kafka request."""

@@ -8,7 +8,7 @@
 The broker continues to work when the controller is not running: its heartbeats are then not
 answered, and epochs and the ISR keep the data safe. There is one exception. When the process of the
 broker stood still for longer than its session, it first asks the controller whether it is still
-registered (INV-19). `Known.awaits_confirmation` is true until a heartbeat that was sent after that
+registered (INV-19). `BrokerState.awaits_confirmation` is true until a heartbeat that was sent after that
 is answered.
 """
 
@@ -35,7 +35,7 @@ from kcluster.wire.bus import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.replication.leader import LeaderState, Proposal
     from kcluster.core.replication.replica import Replica
 
@@ -59,14 +59,14 @@ class RegisterDue(Timer, msgspec.Struct):
 class ControllerChannel:
     def __init__(
         self,
-        known: Known,
+        state: BrokerState,
         identity: Register,
         heartbeat_ms: int,
         log_ends: Callable[[], list[LogEnd]],
     ) -> None:
         """`identity` is the message that registers the broker, without its log ends, which
         `log_ends` returns."""
-        self._known = known
+        self._state = state
         self._identity = identity
         self.restart = identity.restart
         self._heartbeat_ms = heartbeat_ms
@@ -78,9 +78,9 @@ class ControllerChannel:
         self._nonce = 0
         """The number of the last heartbeat."""
         self._asked_nonce = 0
-        """The first heartbeat whose answer ends `Known.awaits_confirmation`."""
+        """The first heartbeat whose answer ends `BrokerState.awaits_confirmation`."""
         self._proposals: dict[int, list[tuple[Replica, LeaderState, Proposal]]] = {}
-        self._request = known.first_number
+        self._request = state.first_number
         self._is_registering = False
         self._failed: set[tuple[bytes, int]] = set()
         """Offline partitions that this broker still leads, or of whose ISR it is a member."""
@@ -93,7 +93,7 @@ class ControllerChannel:
 
     def register(self, turn: Turn) -> None:
         """Register this broker with the controller. This is repeated until it is answered."""
-        self._known.broker_epoch = -1
+        self._state.broker_epoch = -1
         identity = msgspec.structs.replace(
             self._identity, restart=self.restart, logs=self._log_ends()
         )
@@ -104,11 +104,11 @@ class ControllerChannel:
 
     def register_due(self, turn: Turn) -> None:
         self._is_registering = False
-        if self._known.broker_epoch < 0:
+        if self._state.broker_epoch < 0:
             self.register(turn)
 
     def registered(self, broker_epoch: int) -> None:
-        self._known.broker_epoch = broker_epoch
+        self._state.broker_epoch = broker_epoch
 
     # --- heartbeats -----------------------------------------------------------------------
 
@@ -117,14 +117,14 @@ class ControllerChannel:
         self.heartbeat(turn)
 
     def heartbeat(self, turn: Turn) -> None:
-        if self._known.broker_epoch < 0:
+        if self._state.broker_epoch < 0:
             return
         self._nonce += 1
         turn.send(
             COORDINATOR,
             Heartbeat(
-                self._known.broker_epoch,
-                self._known.applied_offset,
+                self._state.broker_epoch,
+                self._state.applied_offset,
                 self._nonce,
                 self.wants_shutdown,
             ),
@@ -133,12 +133,12 @@ class ControllerChannel:
     def stood_still(self, turn: Turn) -> None:
         """The process stood still for longer than its session: stop serving clients until the
         controller has answered a new heartbeat (INV-19)."""
-        self._known.awaits_confirmation = True
+        self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
         self.heartbeat(turn)
 
     def heartbeat_answered(self, reply: HeartbeatReply, turn: Turn) -> None:
-        if reply.broker_epoch != self._known.broker_epoch:
+        if reply.broker_epoch != self._state.broker_epoch:
             # This answers a heartbeat of an earlier registration.
             return
         if reply.unknown_epoch:
@@ -148,18 +148,18 @@ class ControllerChannel:
         if self.wants_shutdown and reply.may_shut_down:
             self.may_shut_down = True
         if (
-            self._known.awaits_confirmation
+            self._state.awaits_confirmation
             and reply.nonce >= self._asked_nonce
             and not reply.is_fenced
         ):
-            self._known.awaits_confirmation = False
+            self._state.awaits_confirmation = False
 
     # --- ISR changes ----------------------------------------------------------------------
 
     def propose(self, turn: Turn, replicas: list[Replica]) -> None:
         """Send the ISR changes that these leaders propose, if they are new or if their answer is
         overdue."""
-        if self._known.broker_epoch < 0:
+        if self._state.broker_epoch < 0:
             return
         changes: list[IsrChange] = []
         asked: list[tuple[Replica, LeaderState, Proposal]] = []
@@ -177,7 +177,7 @@ class ControllerChannel:
             self._proposals[self._request] = asked[first:last]
             turn.send(
                 COORDINATOR,
-                AlterPartition(self._known.broker_epoch, self._request, changes[first:last]),
+                AlterPartition(self._state.broker_epoch, self._request, changes[first:last]),
             )
         while len(self._proposals) > REQUESTS_KEPT:
             # The proposals were sent again since. A decision also arrives with the metadata.
@@ -214,8 +214,8 @@ class ControllerChannel:
         """Report offline partitions to the controller. Call this repeatedly: a partition is
         reported until this broker neither leads it nor is in its ISR (`is_counted_on` is False)."""
         self._failed = {key for key in self._failed if is_counted_on(*key)}
-        if self._failed and self._known.broker_epoch >= 0:
-            turn.send(COORDINATOR, LogDirFailed(self._known.broker_epoch, sorted(self._failed)))
+        if self._failed and self._state.broker_epoch >= 0:
+            turn.send(COORDINATOR, LogDirFailed(self._state.broker_epoch, sorted(self._failed)))
 
 
 def _error_name(code: int) -> str:

@@ -29,8 +29,8 @@ from kcluster.wire.messages.create_topics import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.coordinators.transactions.transaction import Producer
     from kcluster.core.replication.replica import Replica
 
@@ -67,9 +67,9 @@ class ReplicaShardLog:
 
     It implements `core.coordinators.shard.ShardLog`."""
 
-    def __init__(self, unsettled: Unsettled, replica: Replica) -> None:
+    def __init__(self, pending_work: PendingWork, replica: Replica) -> None:
         assert replica.leader is not None
-        self._unsettled = unsettled
+        self._pending_work = pending_work
         self._replica = replica
         self.leader = replica.leader
 
@@ -109,7 +109,7 @@ class ReplicaShardLog:
                 f"{replica.tp.topic} is {replica.log.config.max_message_bytes}",
             )
         appended = replica.log.append_own(turn, batch, leader.leader_epoch)
-        self._unsettled.staged(replica, appended.base_offset, appended.last_offset + 1, batch)
+        self._pending_work.staged(replica, appended.base_offset, appended.last_offset + 1, batch)
         return appended.base_offset
 
     def when_committed(self, turn: Turn, offset: int, done: Done) -> None:
@@ -125,20 +125,22 @@ class ReplicaShardLog:
         return log.read_bytes(offset, LOAD_BYTES, log.written_end)
 
 
-def load_shard(unsettled: Unsettled, event: LoadShard, turn: Turn) -> None:
+def load_shard(pending_work: PendingWork, event: LoadShard, turn: Turn) -> None:
     try:
         if event.shard.load(turn):
             turn.after(0, event)
     except CorruptLogError as error:
-        unsettled.damaged(event.replica, error)
+        pending_work.damaged(event.replica, error)
 
 
 class CoordinatorTopic(ABC, Generic[S]):
     """The topic in which a coordinator keeps its state. It may not exist yet."""
 
-    def __init__(self, known: Known, unsettled: Unsettled, forwards: Forwards, name: str) -> None:
-        self._known = known
-        self._unsettled = unsettled
+    def __init__(
+        self, state: BrokerState, pending_work: PendingWork, forwards: Forwards, name: str
+    ) -> None:
+        self._state = state
+        self._pending_work = pending_work
         self._forwards = forwards
         self.name = name
         self.creation: str | None = None
@@ -162,7 +164,7 @@ class CoordinatorTopic(ABC, Generic[S]):
             num_partitions=partitions,
             # Count all registered brokers, also those that are down or still starting: the
             # replication factor is not raised later.
-            replication_factor=min(factor, max(len(self._known.image.brokers), 1)),
+            replication_factor=min(factor, max(len(self._state.image.brokers), 1)),
             configs=[
                 CreatableTopicConfig(name=name.replace("_", "."), value=value)
                 for name, value in sorted(configs.items())
@@ -194,19 +196,19 @@ class CoordinatorTopic(ABC, Generic[S]):
             del self.shards[partition]
             old.close(turn)
         if leader is not None:
-            shard = self._new_shard(ReplicaShardLog(self._unsettled, replica))
+            shard = self._new_shard(ReplicaShardLog(self._pending_work, replica))
             self.shards[partition] = shard
             # Load in another turn, because appends of this turn may not be on disk yet.
             turn.after(0, LoadShard(shard, replica))
 
     def partitions(self) -> int:
         """The number of partitions of the topic; 0 while it does not exist."""
-        topic = self._known.image.topics.get(self.name)
+        topic = self._state.image.topics.get(self.name)
         return len(topic.partitions) if topic is not None else 0
 
     def partition_of(self, id: str) -> int | None:
         """The partition that an id belongs to; None while the topic does not exist."""
-        topic = self._known.image.topics.get(self.name)
+        topic = self._state.image.topics.get(self.name)
         if topic is None or not topic.partitions:
             return None
         return partition_of(id, len(topic.partitions), topic.group_placement)

@@ -19,37 +19,37 @@ from kcluster.model import TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.shard import Shard
 
 Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 """Deletes old segments of some of these logs, and returns the others."""
 
 
-class DueWork:
+class ClockJump:
     def __init__(
         self,
-        parts: Parts,
+        context: BrokerContext,
         compactions: Compactions,
         retain: Retain,
         expire_producers: Callable[[Turn], None],
     ) -> None:
-        self._parts = parts
+        self._context = context
         self._compactions = compactions
         self._retain = retain
         self._expire_producers = expire_producers
-        self._logs = list(parts.known.replicas)
+        self._logs = list(context.state.replicas)
         self._expired: dict[Shard, int] = {}
         """For each shard of groups, the end of its log when its offsets had expired."""
-        self._idle_looks = -1
-        """`Compactions.idle_looks` when compaction was requested."""
+        self._idle_checks = -1
+        """`Compactions.idle_checks` when compaction was requested."""
         self._steps: list[Callable[[Turn], bool]] = [
             self._load_shards, self._abort_transactions, self._expire_ids, self._expire_offsets,
             self._commit_expiry, self._delete_segments, self._tell_followers, self._compact,
         ]  # fmt: skip
         """What is left to do. Each function returns whether it is complete."""
 
-    def go_on(self, turn: Turn) -> bool:
+    def run_steps(self, turn: Turn) -> bool:
         """Do another part. Returns whether everything is done. Otherwise call this again soon."""
         while self._steps:
             if not self._steps[0](turn):
@@ -58,22 +58,25 @@ class DueWork:
         return True
 
     def _load_shards(self, turn: Turn) -> bool:
-        shards = [*self._parts.transactions.shards.values(), *self._parts.groups.shards.values()]
+        shards = [
+            *self._context.transactions.shards.values(),
+            *self._context.groups.shards.values(),
+        ]
         return all(shard.phase is not Phase.LOADING for shard in shards)
 
     def _abort_transactions(self, turn: Turn) -> bool:
-        transactions = self._parts.transactions
+        transactions = self._context.transactions
         transactions.abort_overdue(turn)
         return not any(shard.has_overdue(turn) for shard in transactions.shards.values())
 
     def _expire_ids(self, turn: Turn) -> bool:
-        if self._parts.transactions.expire(turn):
+        if self._context.transactions.expire(turn):
             return False
         self._expire_producers(turn)
         return True
 
     def _expire_offsets(self, turn: Turn) -> bool:
-        groups = self._parts.groups
+        groups = self._context.groups
         if groups.expire(turn):
             return False
         self._expired = {shard: shard.log.log_end_offset for shard in groups.shards.values()}
@@ -94,7 +97,7 @@ class DueWork:
         return all(
             follower.stream is not None
             and follower.stream.log_start_offset >= replica.log.log_start_offset
-            for replica in self._parts.known.replicas.values()
+            for replica in self._context.state.replicas.values()
             if replica.leader is not None
             for id, follower in replica.leader.followers.items()
             if id in replica.leader.isr
@@ -102,7 +105,7 @@ class DueWork:
 
     def _compact(self, turn: Turn) -> bool:
         compactions = self._compactions
-        if self._idle_looks < 0:
-            self._idle_looks = compactions.idle_looks
-            compactions.look_now(turn)
-        return not compactions.is_enabled or compactions.idle_looks > self._idle_looks
+        if self._idle_checks < 0:
+            self._idle_checks = compactions.idle_checks
+            compactions.check_now(turn)
+        return not compactions.is_enabled or compactions.idle_checks > self._idle_checks

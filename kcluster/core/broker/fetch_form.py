@@ -34,7 +34,7 @@ _EXAMPLE: Final = EXAMPLE_OFFSET, 0x1112131415161718, 0x2122232425262728
 _EXAMPLE_RECORDS: Final = b"records"
 
 
-class FetchForm:
+class FetchTemplate:
     """The bytes of a request around its offset, and those of its answer around the numbers."""
 
     __slots__ = (

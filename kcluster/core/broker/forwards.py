@@ -28,7 +28,7 @@ from kcluster.wire.message import Message, decode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
 
 Done = Callable[[Turn, int, memoryview | None], None]
 """(turn, error, response body). There is a body only when the error is 0."""
@@ -90,12 +90,12 @@ class Pending(Waiter):
 
 
 class Forwards:
-    def __init__(self, known: Known, deadlines: Deadlines) -> None:
+    def __init__(self, state: BrokerState, deadlines: Deadlines) -> None:
         self._deadlines = deadlines
         self._pending: dict[int, Pending] = {}
         """By correlation id, in ascending order."""
         self._pending_bytes = 0
-        self._next = known.first_number
+        self._next = state.first_number
         self._controller = 0
         """The incarnation of the controller that has last answered a heartbeat."""
 

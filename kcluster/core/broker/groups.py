@@ -22,8 +22,8 @@ from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.coordinators.groups.settings import GroupSettings
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.share import table as share_table
@@ -41,14 +41,14 @@ Answer = Callable[[Turn, R], None]
 class Groups(CoordinatorTopic["GroupShard"]):
     def __init__(
         self,
-        known: Known,
-        unsettled: Unsettled,
+        state: BrokerState,
+        pending_work: PendingWork,
         forwards: Forwards,
         random: Random,
         shares: Callable[[], share_table.Broker],
     ) -> None:
         """`shares` is called when the first share group is needed."""
-        super().__init__(known, unsettled, forwards, OFFSETS_TOPIC)
+        super().__init__(state, pending_work, forwards, OFFSETS_TOPIC)
         self._random = random
         self._shares = shares
         self.sessions = Sessions()
@@ -64,12 +64,12 @@ class Groups(CoordinatorTopic["GroupShard"]):
             self.sessions,
             self._random,
             self._settings(),
-            lambda: self._known.image,
+            lambda: self._state.image,
             self._shares,
         )
 
     def creatable(self) -> CreatableTopic:
-        settings = self._known.settings
+        settings = self._state.settings
         return self._creatable(
             settings.int("offsets.topic.num.partitions"),
             settings.int("offsets.topic.replication.factor"),
@@ -148,8 +148,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
     def _settings(self) -> GroupSettings:
         from kcluster.core.coordinators.groups.settings import GroupSettings  # noqa: PLC0415 - see above
 
-        number = self._known.settings.int
-        text = self._known.settings.text
+        number = self._state.settings.int
+        text = self._state.settings.text
 
         def bounded(name: str, value: int | None = None) -> int:
             """A setting for groups of the consumer protocol, limited to the range that its
@@ -162,7 +162,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
             """The value for each group that has its own, by group id."""
             return {
                 group: bounded(name, int(configs[f"consumer.{name}"]))
-                for (resource, group), configs in self._known.image.configs.items()
+                for (resource, group), configs in self._state.image.configs.items()
                 if resource == GROUP_RESOURCE and f"consumer.{name}" in configs
             }
 
@@ -186,8 +186,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
 
     # --- time and topics ------------------------------------------------------------------
 
-    def look_at_sessions(self, event: SessionsExpired, turn: Turn) -> None:
-        self.sessions.look(event, turn, may_serve=self._known.may_serve)
+    def check_sessions(self, event: SessionsExpired, turn: Turn) -> None:
+        self.sessions.look(event, turn, may_serve=self._state.may_serve)
 
     def expire(self, turn: Turn) -> bool:
         """Delete some expired offsets and groups. Returns whether there may be more."""
@@ -196,7 +196,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
             has_more |= shard.expire(turn)
         return has_more
 
-    def rights_changed(self) -> None:
+    def acls_changed(self) -> None:
         """Subscriptions by patterns may get other topics now."""
         for shard in self.shards.values():
             shard.topics_changed(set())
@@ -204,7 +204,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
     def topics_changed(self, topics: set[str]) -> None:
         if not self.shards:
             return
-        names = self._known.image.topics.keys()
+        names = self._state.image.topics.keys()
         are_others = names != self._topic_names
         if are_others:
             self._topic_names = set(names)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Files
 
 
-class Known:
+class BrokerState:
     def __init__(self, broker_id: int, incarnation: int, settings: Settings, files: Files) -> None:
         self.broker_id = broker_id
         self.incarnation = incarnation

@@ -12,8 +12,8 @@ from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_EPOCH, NO_LEADER, TopicId, TopicPartition
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.members import Members
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.members import Peers
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica
@@ -22,43 +22,43 @@ MOVED: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEA
 """Errors after which the response names the current leader (KIP-951)."""
 
 
-def why_not_here(known: Known, topic: str, partition: int) -> ErrorCode:
+def why_not_here(broker_state: BrokerState, topic: str, partition: int) -> ErrorCode:
     """The error for a partition that has no replica on this broker."""
-    state = known.image.partition(TopicPartition(topic, partition))
+    state = broker_state.image.partition(TopicPartition(topic, partition))
     return (
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if state is None else ErrorCode.NOT_LEADER_OR_FOLLOWER
     )
 
 
-def replica_of(known: Known, tp: TopicPartition, topic_id: TopicId) -> Replica | None:
+def replica_of(state: BrokerState, tp: TopicPartition, topic_id: TopicId) -> Replica | None:
     """The replica of a partition on this broker, if there is one. Without a name in `tp`, the topic
     is found by its id."""
     if not tp.topic:
-        tp = TopicPartition(known.image.topic_names.get(topic_id, ""), tp.partition)
-    return known.replicas.get(tp)
+        tp = TopicPartition(state.image.topic_names.get(topic_id, ""), tp.partition)
+    return state.replicas.get(tp)
 
 
 def lead(
-    known: Known, topic: str, partition: int, current_leader_epoch: int
+    state: BrokerState, topic: str, partition: int, current_leader_epoch: int
 ) -> tuple[Replica, LeaderState]:
     """The replica of a partition that this broker leads. Raises ApiError when it does not lead it,
     or not in `current_leader_epoch`, the epoch that the client knows (-1: any)."""
-    replica = held(known, topic, partition, current_leader_epoch)
+    replica = held(state, topic, partition, current_leader_epoch)
     if replica.leader is None:
         raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     return replica, replica.leader
 
 
-def held(known: Known, topic: str, partition: int, current_leader_epoch: int) -> Replica:
+def held(state: BrokerState, topic: str, partition: int, current_leader_epoch: int) -> Replica:
     """The replica of a partition on this broker, whether it leads or follows.
 
     Raises ApiError when there is none, when its log is offline, or when `current_leader_epoch` (-1:
     any) is not the replica's. A client with an older epoch gets FENCED_LEADER_EPOCH, one with a
     newer epoch UNKNOWN_LEADER_EPOCH, after which it tries again (KIP-320, INV-7).
     """
-    replica = known.replicas.get(TopicPartition(topic, partition))
+    replica = state.replicas.get(TopicPartition(topic, partition))
     if replica is None:
-        raise ApiError(why_not_here(known, topic, partition))
+        raise ApiError(why_not_here(state, topic, partition))
     if replica.offline:
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR)
     if current_leader_epoch != NO_EPOCH:
@@ -69,16 +69,16 @@ def held(known: Known, topic: str, partition: int, current_leader_epoch: int) ->
     return replica
 
 
-def current(known: Known, members: Members, topic: str, partition: int) -> tuple[int, int]:
+def current(broker_state: BrokerState, peers: Peers, topic: str, partition: int) -> tuple[int, int]:
     """(leader, leader epoch) as far as this broker knows; both -1 when there is no leader, or when
     its process has ended."""
-    state = known.image.partition(TopicPartition(topic, partition))
-    if state is None or state.leader == NO_LEADER or members.is_dead(state.leader):
+    state = broker_state.image.partition(TopicPartition(topic, partition))
+    if state is None or state.leader == NO_LEADER or peers.is_dead(state.leader):
         return NO_LEADER, NO_EPOCH
     return state.leader, state.leader_epoch
 
 
-def members(known: Known, ids: Iterable[int]) -> list[BrokerImage]:
+def registered(state: BrokerState, ids: Iterable[int]) -> list[BrokerImage]:
     """Those of the brokers that are registered, in the order of their ids."""
-    brokers = known.image.brokers
+    brokers = state.image.brokers
     return [brokers[id] for id in sorted(ids) if id in brokers]

@@ -14,16 +14,16 @@ from kcluster.core.turn import Received, Turn
 from kcluster.model import COORDINATOR
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
 
 
-class Members:
+class Peers:
     """It implements `Membership`, which the states of leaders use."""
 
-    def __init__(self, known: Known, controller_restarted: Callable[[Turn], None]) -> None:
+    def __init__(self, state: BrokerState, controller_restarted: Callable[[Turn], None]) -> None:
         """`controller_restarted` is called when a message shows that the controller's process is a
         new one."""
-        self._known = known
+        self._state = state
         self._controller_restarted = controller_restarted
         self._incarnations: dict[int, int] = {}
         """The highest known incarnation of each process, by its id on the bus."""
@@ -32,8 +32,8 @@ class Members:
 
     def is_dead(self, broker_id: int) -> bool:
         """Whether the incarnation of this broker that the metadata names is known to have ended."""
-        member = self._known.image.brokers.get(broker_id)
-        return member is not None and self._dead.get(broker_id, -1) >= member.incarnation
+        broker = self._state.image.brokers.get(broker_id)
+        return broker is not None and self._dead.get(broker_id, -1) >= broker.incarnation
 
     def has_dead(self) -> bool:
         return any(self.is_dead(id) for id in self._dead)
@@ -42,20 +42,20 @@ class Members:
 
     def epoch_of(self, broker_id: int, incarnation: int) -> int:
         """The epoch of this incarnation of a broker, or -1 when it may not join an ISR."""
-        member = self._known.image.brokers.get(broker_id)
+        broker = self._state.image.brokers.get(broker_id)
         if (
-            member is None
-            or member.incarnation != incarnation
-            or member.is_fenced
-            or member.is_shutting_down
+            broker is None
+            or broker.incarnation != incarnation
+            or broker.is_fenced
+            or broker.is_shutting_down
             or self._dead.get(broker_id, -1) >= incarnation
         ):
             return -1
-        return member.broker_epoch
+        return broker.broker_epoch
 
     def registered_epoch(self, broker_id: int) -> int:
-        member = self._known.image.brokers.get(broker_id)
-        return member.broker_epoch if member is not None else -1
+        broker = self._state.image.brokers.get(broker_id)
+        return broker.broker_epoch if broker is not None else -1
 
     # --- messages and metadata ------------------------------------------------------------
 
@@ -64,12 +64,12 @@ class Members:
         source = event.source
         if source < 0 and source != COORDINATOR:  # the supervisor, or a control connection
             return True
-        known = self._incarnations.get(source, 0)
-        if event.source_epoch < known or event.source_epoch <= self._dead.get(source, -1):
+        highest = self._incarnations.get(source, 0)
+        if event.source_epoch < highest or event.source_epoch <= self._dead.get(source, -1):
             return False
-        if event.source_epoch > known:
+        if event.source_epoch > highest:
             self._incarnations[source] = event.source_epoch
-            if source == COORDINATOR and known:
+            if source == COORDINATOR and highest:
                 self._controller_restarted(turn)
         return True
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kcluster.config import LogConfig
     from kcluster.core.broker.compactions import Compactions
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.roles import Roles
     from kcluster.core.replication.streams import OutgoingStreams
@@ -34,15 +34,15 @@ if TYPE_CHECKING:
 class MetadataUpdates:
     def __init__(
         self,
-        parts: Parts,
+        context: BrokerContext,
         replica_set: Replicas,
         roles: Roles,
         outgoing: OutgoingStreams,
         channel: ControllerChannel,
         compactions: Compactions,
     ) -> None:
-        self._known = parts.known
-        self._parts = parts
+        self._state = context.state
+        self._context = context
         self._replica_set = replica_set
         self._roles = roles
         self._outgoing = outgoing
@@ -51,11 +51,11 @@ class MetadataUpdates:
 
     def registered(self, message: bus.Registered, received: Received, turn: Turn) -> bool:
         """The controller has registered this broker. Returns False when the message is outdated."""
-        known = self._known
-        if message.incarnation != known.incarnation or known.is_closing or not received.payload:
+        state = self._state
+        if message.incarnation != state.incarnation or state.is_closing or not received.payload:
             return False
-        next_offset = known.image.next_offset
-        if message.broker_epoch == known.broker_epoch and message.metadata_offset <= next_offset:
+        next_offset = state.image.next_offset
+        if message.broker_epoch == state.broker_epoch and message.metadata_offset <= next_offset:
             return False
         self._channel.registered(message.broker_epoch)
         self._replica_set.damage_is_known(turn)
@@ -64,8 +64,8 @@ class MetadataUpdates:
             changes = Changes()
             changes.replay(image, records.decode_all(received.payload[0]))
             image.next_offset = message.metadata_offset
-            known.image = image
-            known.has_image = True
+            state.image = image
+            state.has_image = True
             turn.set_clock(image.clock)
             self._configure(changes, is_whole=True)
             for replica in self._replica_set.set_aside_strays(turn, image):
@@ -76,19 +76,19 @@ class MetadataUpdates:
 
     def changed(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> bool:
         """The metadata has changed. Returns False when the message is outdated."""
-        known = self._known
-        next_offset = known.image.next_offset
-        if not known.has_image or message.end_offset <= next_offset or not received.payload:
+        state = self._state
+        next_offset = state.image.next_offset
+        if not state.has_image or message.end_offset <= next_offset or not received.payload:
             return False
-        if known.is_closing:
+        if state.is_closing:
             # The logs are being closed, so the broker takes no new roles.
             return False
         if message.first_offset <= next_offset:
             delta = records.decode_all(received.payload[0])
             changes = Changes()
-            changes.replay(known.image, delta[next_offset - message.first_offset :])
-            known.image.next_offset = message.end_offset
-            turn.set_clock(known.image.clock)
+            changes.replay(state.image, delta[next_offset - message.first_offset :])
+            state.image.next_offset = message.end_offset
+            turn.set_clock(state.image.clock)
             self._configure(changes)
             self._apply(changes, turn)
         # The heartbeat says which metadata this broker has applied. The controller may wait for
@@ -100,28 +100,28 @@ class MetadataUpdates:
         """Apply changed settings. `is_whole`: this is the complete metadata, not a change.
 
         Settings of brokers come first, because they are the defaults of those of topics."""
-        known, parts = self._known, self._parts
+        state, context = self._state, self._context
         of_brokers = any(resource == BROKER_RESOURCE for resource, _ in changes.configs)
         if of_brokers or is_whole:
-            known.settings.dynamic = {
-                **known.image.overrides(BROKER_RESOURCE, ""),
-                **known.image.overrides(BROKER_RESOURCE, str(known.broker_id)),
+            state.settings.dynamic = {
+                **state.image.overrides(BROKER_RESOURCE, ""),
+                **state.image.overrides(BROKER_RESOURCE, str(state.broker_id)),
             }
         if of_brokers or is_whole or any(kind == GROUP_RESOURCE for kind, _ in changes.configs):
-            parts.groups.settings_changed()
-            if parts.used_shares is not None:
-                parts.used_shares.settings_changed()
+            context.groups.settings_changed()
+            if context.used_shares is not None:
+                context.used_shares.settings_changed()
         if changes.quotas or is_whole:
-            parts.quotas.configure(known.image.quotas)
-        if known.security.has_acls and (changes.acls or is_whole):
-            parts.connections.forget_forms()
-            parts.groups.rights_changed()
+            context.quotas.configure(state.image.quotas)
+        if state.security.has_acls and (changes.acls or is_whole):
+            context.connections.forget_templates()
+            context.groups.acls_changed()
         topics = {name for resource, name in changes.configs if resource == TOPIC_RESOURCE}
         if not (of_brokers or is_whole or topics):
             # There may be thousands of replicas, and changes without settings are frequent.
             return
         configs: dict[str, LogConfig] = {}
-        for replica in known.replicas.values():
+        for replica in state.replicas.values():
             topic = replica.tp.topic
             if of_brokers or is_whole or topic in topics:
                 if topic not in configs:
@@ -129,46 +129,46 @@ class MetadataUpdates:
                 replica.log.config = configs[topic]
                 if replica.leader is not None:
                     # With a lower minimum, the high watermark may rise (KAFKA-13091).
-                    parts.unsettled.mark_dirty(replica)
+                    context.pending_work.mark_dirty(replica)
 
     def _apply(self, changes: Changes, turn: Turn) -> None:
         """Apply everything except for settings."""
-        known, parts = self._known, self._parts
-        self._roles.take_in(changes, turn)
-        names = known.image.topic_names
+        state, context = self._state, self._context
+        self._roles.queue_changes(changes, turn)
+        names = state.image.topic_names
         changed = {names[id] for id, _ in changes.partitions if id in names}
         changed.update(name for name, _ in changes.topics_deleted)
         if changed:
-            parts.groups.topics_changed(changed)
+            context.groups.topics_changed(changed)
         if changes.topics_deleted:
-            parts.groups.topics_deleted({name for name, _ in changes.topics_deleted}, turn)
-            parts.refused_first_batches.topics_deleted(changes.topics_deleted)
-            if parts.used_shares is not None:
-                parts.used_shares.states.forget_deleted_topics(turn)
+            context.groups.topics_deleted({name for name, _ in changes.topics_deleted}, turn)
+            context.refused_first_batches.topics_deleted(changes.topics_deleted)
+            if context.used_shares is not None:
+                context.used_shares.states.forget_deleted_topics(turn)
         if changes.brokers:
-            parts.other_brokers.changed(known.image, changes.brokers, turn.now_ms)
-            self._look_at_incarnations(changes.brokers)
-            for replica in known.replicas.values():
+            context.other_brokers.changed(state.image, changes.brokers, turn.now_ms)
+            self._note_incarnations(changes.brokers)
+            for replica in state.replicas.values():
                 # Other replicas may be allowed to join the ISR now, and the high watermark may no
                 # longer wait for some.
                 if replica.leader is not None:
-                    parts.unsettled.mark_dirty(replica)
+                    context.pending_work.mark_dirty(replica)
         throttles = self._outgoing.throttles
         if changes.configs or throttles.is_on:
-            throttling.configure(throttles, known.image, known.settings)
+            throttling.configure(throttles, state.image, state.settings)
         if changes.configs:
             self._compactions.configure(turn)
         self._roles.apply(turn)
-        parts.delayed_answers.check(turn)
+        context.delayed_answers.check(turn)
         self._channel.report_failures(turn, self._roles.is_counted_on)
 
-    def _look_at_incarnations(self, brokers: Iterable[int]) -> None:
+    def _note_incarnations(self, brokers: Iterable[int]) -> None:
         """Close the streams to earlier incarnations of these brokers."""
         for id in sorted(brokers):
-            member = self._known.image.brokers.get(id)
-            if member is None:
+            broker = self._state.image.brokers.get(id)
+            if broker is None:
                 continue
-            self._parts.members.started(id, member.incarnation)
+            self._context.peers.started(id, broker.incarnation)
             peer = self._outgoing.peers.get(id)
-            if peer is not None and peer.incarnation < member.incarnation:
+            if peer is not None and peer.incarnation < broker.incarnation:
                 self._outgoing.drop_peer(id)

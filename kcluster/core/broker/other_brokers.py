@@ -84,9 +84,9 @@ class OtherBrokers:
         fenced a short time ago. `names_topics` is whether the request names any."""
         stopped_ms = STOPPED_LISTED_MS if names_topics else 0
         return [
-            member
-            for id, member in sorted(image.brokers.items())
-            if not member.is_fenced
+            broker
+            for id, broker in sorted(image.brokers.items())
+            if not broker.is_fenced
             or now_ms - self._fenced_ms.get(id, -LISTED_MS)
             < (stopped_ms if id in self._stopped else LISTED_MS)
         ]

@@ -15,46 +15,46 @@ if TYPE_CHECKING:
     from kcluster.core.broker.delayed_answers import DelayedAnswers
     from kcluster.core.broker.forwards import Forwards
     from kcluster.core.broker.groups import Groups
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.members import Members
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.members import Peers
     from kcluster.core.broker.other_brokers import OtherBrokers
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.quotas.quotas import ClientQuotas
-    from kcluster.core.broker.readers import Readers
+    from kcluster.core.broker.readers import FetchEvents
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.request_faults import RequestFaults
-    from kcluster.core.broker.rights.rights import Rights
+    from kcluster.core.broker.rights.rights import Authorization
     from kcluster.core.broker.shares.shares import Shares
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactional_produce import TransactionalProduce
     from kcluster.core.broker.transactional_requests import TransactionalRequests
     from kcluster.core.broker.transactions import Transactions
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.broker.verification import Verification
     from kcluster.core.coordinators.groups.consumer.patterns import Sees
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.turn import Turn
 
 
-class Parts(msgspec.Struct, eq=False, dict=True):
-    known: Known
-    unsettled: Unsettled
+class BrokerContext(msgspec.Struct, eq=False, dict=True):
+    state: BrokerState
+    pending_work: PendingWork
     traffic: TrafficCounts
     deadlines: Deadlines
     connections: Connections
     quotas: ClientQuotas
-    members: Members
+    peers: Peers
     other_brokers: OtherBrokers
     delayed_answers: DelayedAnswers
     forwards: Forwards
     bus_requests: BusRequests
     producer_ids: ProducerIds
     refused_first_batches: RefusedFirstBatches
-    readers: Readers
+    fetch_events: FetchEvents
     groups: Groups
     transactions: Transactions
     transactional_requests: TransactionalRequests
-    rights: Rights | None = None
+    authorization: Authorization | None = None
     """None when the cluster has no ACLs."""
     request_faults: RequestFaults | None = None
     """None while no request has to fail."""
@@ -63,11 +63,15 @@ class Parts(msgspec.Struct, eq=False, dict=True):
 
     def sees(self, connection: Connection) -> Sees:
         """Which topics ACLs let a client see."""
-        return None if self.rights is None else self.rights.sees(connection)
+        return None if self.authorization is None else self.authorization.sees(connection)
 
     def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
         """Which topics ACLs let a member of a share group read. A refusal is reported."""
-        return (lambda _: True) if self.rights is None else self.rights.may_read(call, turn)
+        return (
+            (lambda _: True)
+            if self.authorization is None
+            else self.authorization.may_read(call, turn)
+        )
 
     # The code of the following parts is imported for the first share group or transaction, because
     # many brokers never see one.
@@ -78,18 +82,18 @@ class Parts(msgspec.Struct, eq=False, dict=True):
             from kcluster.core.broker.shares.shares import Shares  # noqa: PLC0415 - see above
             from kcluster.core.broker.shares.state_topic import StateTopic  # noqa: PLC0415
 
-            known, unsettled, deadlines = self.known, self.unsettled, self.deadlines
+            state, pending_work, deadlines = self.state, self.pending_work, self.deadlines
             states = StateTopic(
-                known, unsettled, self.forwards, self.members, deadlines, self.bus_requests
+                state, pending_work, self.forwards, self.peers, deadlines, self.bus_requests
             )
-            self.used_shares = Shares(known, unsettled, deadlines, self.groups.sessions, states)
+            self.used_shares = Shares(state, pending_work, deadlines, self.groups.sessions, states)
         return self.used_shares
 
     @functools.cached_property
     def verification(self) -> Verification:
         from kcluster.core.broker.verification import Verification  # noqa: PLC0415 - see above
 
-        return Verification(self.known, self.transactions, self.bus_requests)
+        return Verification(self.state, self.transactions, self.bus_requests)
 
     @functools.cached_property
     def transactional_produce(self) -> TransactionalProduce:
@@ -97,4 +101,4 @@ class Parts(msgspec.Struct, eq=False, dict=True):
             TransactionalProduce,
         )
 
-        return TransactionalProduce(self.known, self.verification)
+        return TransactionalProduce(self.state, self.verification)

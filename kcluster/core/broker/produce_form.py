@@ -30,7 +30,7 @@ _NUMBERS: Final = struct.Struct(">qqq")
 _EXAMPLE: Final = 0x0102030405060708, 0x1112131415161718, 0x2122232425262728
 
 
-class ProduceForm:
+class ProduceTemplate:
     """The bytes of a request around its records, and those of its answer around the numbers."""
 
     __slots__ = (

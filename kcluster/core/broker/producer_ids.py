@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from kcluster.core.broker.known import Known
+from kcluster.core.broker.known import BrokerState
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
@@ -36,13 +36,13 @@ class WaitingRequest(Waiter):
 
 
 class ProducerIds:
-    def __init__(self, known: Known, deadlines: Deadlines) -> None:
-        self._known = known
+    def __init__(self, state: BrokerState, deadlines: Deadlines) -> None:
+        self._state = state
         self._deadlines = deadlines
         self._next = 0
         self._end = 0
         self._waiting: dict[WaitingRequest, None] = {}
-        self._request = known.first_number
+        self._request = state.first_number
         self._outstanding: set[int] = set()
         """Requests for blocks that are not answered yet. Only the first answer to each is used,
         because a repeated message would otherwise give ids twice."""
@@ -69,7 +69,7 @@ class ProducerIds:
             self._asked_ms = turn.now_ms
             self._request += 1
             self._outstanding.add(self._request)
-            turn.send(COORDINATOR, AllocateProducerIds(self._known.broker_epoch, self._request))
+            turn.send(COORDINATOR, AllocateProducerIds(self._state.broker_epoch, self._request))
 
     def answered(self, message: ProducerIdBlock, turn: Turn) -> None:
         if message.request not in self._outstanding:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.frequency import Frequency
+from kcluster.core.frequency import EventRateLimit
 from kcluster.core.traces import ReadingBegun
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.fetch import FetchRequest
 
@@ -22,10 +22,10 @@ SAME_MS: Final = 1_000
 reported, if it comes from the same address for the same partition."""
 
 
-class Readers:
-    def __init__(self, known: Known) -> None:
-        self._known = known
-        self._frequency = Frequency()
+class FetchEvents:
+    def __init__(self, state: BrokerState) -> None:
+        self._state = state
+        self._rate_limit = EventRateLimit()
         self._last: tuple[str, str, str, int] | None = None
         """(address, client id, topic, partition) of the last client that was reported."""
         self._last_ms = 0
@@ -39,12 +39,12 @@ class Readers:
         topic, part = wanted[0]
         name, partition, offset = "", -1, -1
         if len(request.topics) == 1:
-            name = topic.topic or self._known.image.topic_names.get(topic.topic_id, "")
+            name = topic.topic or self._state.image.topic_names.get(topic.topic_id, "")
         if len(wanted) == 1:
             partition, offset = part.partition, part.fetch_offset
         client_id = connection.client_id or ""
         reader = connection.origin.client, client_id, name, partition
         is_same = reader == self._last and turn.now_ms - self._last_ms < SAME_MS
-        if not is_same and self._frequency.allows(turn.now_ms):
+        if not is_same and self._rate_limit.allows(turn.now_ms):
             self._last, self._last_ms = reader, turn.now_ms
             turn.trace(ReadingBegun(client_id, name, partition, offset, len(wanted)))

@@ -1,6 +1,6 @@
 """A shorter way for Fetch requests that a connection repeats with another offset.
 
-    first request   --> decoded and handled by `fetch.py`   --> `FetchForm`: its other bytes
+    first request   --> decoded and handled by `fetch.py`   --> `FetchTemplate`: its other bytes
     later requests  --> the same bytes? --> read --> an encoded answer with other numbers
 
 A consumer that is behind sends the same request again and again, and only the offset and the
@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import leadership
-from kcluster.core.broker.fetch_form import EXAMPLE_OFFSET, OFFSET, FetchForm
+from kcluster.core.broker.fetch_form import EXAMPLE_OFFSET, OFFSET, FetchTemplate
 from kcluster.errors import CorruptLogError
 from kcluster.model import NO_EPOCH
 from kcluster.wire.frame import KIND, SIZE
@@ -24,10 +24,10 @@ from kcluster.wire.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
-FORMS_MAX: Final = 8
+TEMPLATES_MAX: Final = 8
 """How many forms are remembered for each connection."""
 
 FRAME_BYTES_MAX: Final = 1024
@@ -37,47 +37,47 @@ FIRST_VERSION: Final = 5
 """Answers have no log start offset before this version."""
 
 
-def serve(broker: Parts, connection: Connection, frame: memoryview, turn: Turn) -> bool:
+def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
     """Answer a request if it repeats an earlier one and there are records for it. Returns whether
     it was answered."""
     if connection.calls:
         return False
-    for form in connection.fetches:
-        if form.matches(frame):
+    for template in connection.fetch_templates:
+        if template.matches(frame):
             break
     else:
         return False
-    replica = leadership.replica_of(broker.known, form.partition, form.topic_id)
+    replica = leadership.replica_of(broker.state, template.partition, template.topic_id)
     if (
         replica is None
         or replica.leader is None
         or replica.offline
-        or form.leader_epoch not in (NO_EPOCH, replica.leader_epoch)
+        or template.leader_epoch not in (NO_EPOCH, replica.leader_epoch)
     ):
         return False
     log = replica.log
-    [offset] = OFFSET.unpack_from(frame, form.offset_at)
+    [offset] = OFFSET.unpack_from(frame, template.offset_at)
     numbers = log.high_watermark, log.last_stable_offset, log.log_start_offset
-    upto = numbers[1] if form.is_committed else numbers[0]
+    upto = numbers[1] if template.is_committed else numbers[0]
     if not log.log_start_offset <= offset < upto:
         return False
     try:
-        found = log.read(offset, form.max_bytes, upto, skips_empty=True)
+        found = log.read(offset, template.max_bytes, upto, skips_empty=True)
     except CorruptLogError as error:
-        broker.unsettled.damaged(replica, error)
+        broker.pending_work.damaged(replica, error)
         return False
-    if found.size < max(form.min_bytes, 1) or (
-        form.is_committed and log.aborted_transactions(offset, found.next_offset)
+    if found.size < max(template.min_bytes, 1) or (
+        template.is_committed and log.aborted_transactions(offset, found.next_offset)
     ):
         return False
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
-    turn.reply(connection.number, form.answer(correlation_id, numbers, found.spans, found.size))
+    turn.reply(connection.number, template.answer(correlation_id, numbers, found.spans, found.size))
     broker.traffic.read(replica.tp.topic, found.size)
     return True
 
 
 def remember(
-    broker: Parts,
+    broker: BrokerContext,
     connection: Connection,
     frame: memoryview,
     version: int,
@@ -92,7 +92,7 @@ def remember(
         or request.rack_id
         or len(request.topics) != 1
         or len(request.topics[0].partitions) != 1
-        or any(form.matches(frame) for form in connection.fetches)
+        or any(template.matches(frame) for template in connection.fetch_templates)
     ):
         return
     [wanted] = request.topics[0].partitions
@@ -107,5 +107,7 @@ def remember(
     # If another encoding or unknown fields are the reason for a difference, the offset may be
     # elsewhere.
     if frame[start:] == body[:at] + OFFSET.pack(offset) + body[at + OFFSET.size :]:
-        max_bytes = broker.known.settings.int("fetch.max.bytes")
-        connection.fetches.append(FetchForm(frame, start + at, version, request, max_bytes))
+        max_bytes = broker.state.settings.int("fetch.max.bytes")
+        connection.fetch_templates.append(
+            FetchTemplate(frame, start + at, version, request, max_bytes)
+        )

@@ -1,6 +1,6 @@
 """A shorter way for Produce requests that a connection repeats with other records.
 
-    first request   --> decoded and handled by `produce.py` --> `ProduceForm`: its other bytes
+    first request   --> decoded and handled by `produce.py` --> `ProduceTemplate`: its other bytes
     later requests  --> the same bytes? --> append --> an encoded answer with other numbers
 
 Most requests of a producer differ from an earlier one only in the correlation id and the records.
@@ -8,7 +8,7 @@ Such a request needs no decoding, and its answer no encoding, which is a third o
 of a small request. Only requests with one batch and acks=all are served here, and only if they
 succeed. In every other case, `serve` returns False without having changed anything, and
 `produce.py` serves the request. So the rules for errors are in one place. While quotas, for
-example, apply to all requests, `serve_repeated` in `requests.py` does not call it.
+example, apply to all requests, `serve_on_fast_path` in `requests.py` does not call it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import leadership
 from kcluster.core.broker.apis import produce
-from kcluster.core.broker.produce_form import ProduceForm
+from kcluster.core.broker.produce_form import ProduceTemplate
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire import varint
@@ -30,11 +30,11 @@ from kcluster.wire.messages.produce import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.log.partition_log import Appended
     from kcluster.core.turn import Part, Turn
 
-FORMS_MAX: Final = 8
+TEMPLATES_MAX: Final = 8
 """How many forms are remembered for each connection."""
 
 HEAD_BYTES_MAX: Final = 1024
@@ -49,16 +49,16 @@ _NO_TAGS: Final = b"\0\0\0"
 tagged fields."""
 
 
-class RepeatedProduce(Waiter):
+class FastProduce(Waiter):
     """A request whose batch is appended, and which waits until it is committed. It takes the place
     of a `Call` in its connection."""
 
     when_next = None
     mute_ms = 0
 
-    broker: Parts
+    broker: BrokerContext
     connection: Connection
-    form: ProduceForm
+    template: ProduceTemplate
     correlation_id: int
     appended: Appended
     parts: list[Part] | None = None
@@ -73,7 +73,7 @@ class RepeatedProduce(Waiter):
         if error:
             self._refuse(turn, error)
         else:
-            self.parts = [self.form.answer(self.correlation_id, self.appended)]
+            self.parts = [self.template.answer(self.correlation_id, self.appended)]
             broker.connections.answered(turn, self)
 
     def expire(self, turn: Turn) -> None:
@@ -84,24 +84,24 @@ class RepeatedProduce(Waiter):
         self.parts = []
         calls = self.connection.calls
         if self in calls:
-            form = self.form
-            header = RequestHeader(ProduceRequest.KEY, form.version, self.correlation_id)
+            template = self.template
+            header = RequestHeader(ProduceRequest.KEY, template.version, self.correlation_id)
             call = self.broker.connections.call(self.connection, header)
             calls[calls.index(self)] = call
-            part = PartitionProduceResponse(index=form.partition.partition)
+            part = PartitionProduceResponse(index=template.partition.partition)
             produce.refuse(part, error)
-            produce.answer(self.broker, call, form.response(part), turn)
+            produce.answer(self.broker, call, template.response(part), turn)
 
 
-def serve(broker: Parts, connection: Connection, frame: memoryview, turn: Turn) -> bool:
+def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
     """Serve a request if it repeats an earlier one and succeeds. Returns whether it was served."""
-    for form in connection.forms:
-        records = form.records_of(frame)
+    for template in connection.produce_templates:
+        records = template.records_of(frame)
         if records is not None:
             break
     else:
         return False
-    replica = leadership.replica_of(broker.known, form.partition, form.topic_id)
+    replica = leadership.replica_of(broker.state, template.partition, template.topic_id)
     if replica is None or replica.leader is None:
         return False
     leader, deadlines = replica.leader, broker.deadlines
@@ -113,16 +113,16 @@ def serve(broker: Parts, connection: Connection, frame: memoryview, turn: Turn) 
     except ApiError:
         return False
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
-    call = RepeatedProduce(broker, connection, form, correlation_id, appended)
+    call = FastProduce(broker, connection, template, correlation_id, appended)
     connection.calls.append(call)
     required = appended.last_offset + 1
     if not appended.is_duplicate:
-        broker.unsettled.staged(replica, appended.base_offset, required, records)
+        broker.pending_work.staged(replica, appended.base_offset, required, records)
     if required <= log.high_watermark:
         call.reached(turn, 0, ErrorCode.NONE)
     else:
         leader.waiting_for_commit.add(required, call, 0)
-        deadlines.add(turn, form.timeout_ms, call)
+        deadlines.add(turn, template.timeout_ms, call)
     return True
 
 
@@ -137,7 +137,7 @@ def remember(
         or request.transactional_id is not None
         or len(request.topic_data) != 1
         or len(request.topic_data[0].partition_data) != 1
-        or any(form.records_of(frame) is not None for form in connection.forms)
+        or any(template.records_of(frame) is not None for template in connection.produce_templates)
     ):
         return
     records = request.topic_data[0].partition_data[0].records
@@ -148,9 +148,9 @@ def remember(
         return
     if records and frame[start + len(records) :] == tail and _begins_at(frame, start, records):
         size_bytes = len(varint.unsigned(len(records) + 1)) if is_flexible else SIZE.size
-        form = ProduceForm(frame, start - size_bytes, tail, version, request)
-        if form.records_of(frame) == records:
-            connection.forms.append(form)
+        template = ProduceTemplate(frame, start - size_bytes, tail, version, request)
+        if template.records_of(frame) == records:
+            connection.produce_templates.append(template)
 
 
 def _begins_at(frame: memoryview, start: int, records: memoryview) -> bool:

@@ -26,7 +26,7 @@ from typing import Final
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import Checkpoints
-from kcluster.core.broker.known import Known
+from kcluster.core.broker.known import BrokerState
 from kcluster.core.log import damage
 from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata, parse_metadata
@@ -50,16 +50,16 @@ NOTICES: Final = 1000
 
 
 class Replicas:
-    """Opens, creates and removes the replicas in `Known.replicas`."""
+    """Opens, creates and removes the replicas in `BrokerState.replicas`."""
 
     def __init__(
         self,
-        known: Known,
+        state: BrokerState,
         random: Random,
         checkpoints: Checkpoints,
     ) -> None:
-        self._known = known
-        self._files = known.files
+        self._state = state
+        self._files = state.files
         self._random = random
         self._checkpoints = checkpoints
         self._by_directory: dict[str, Replica] = {}
@@ -102,7 +102,7 @@ class Replicas:
                 continue
             self._recover_one(turn, restart, name, tp, topic_id)
         if self._files.size(GAPS_FILE) >= 0:
-            for replica in self._known.replicas.values():
+            for replica in self._state.replicas.values():
                 replica.log.producers.accept_gaps()
 
     def _recover_one(
@@ -151,7 +151,7 @@ class Replicas:
 
     def mend_indexes(self, turn: Turn) -> None:
         """Write corrected versions of indexes that were found to contradict their logs."""
-        for replica in self._known.replicas.values():
+        for replica in self._state.replicas.values():
             stale = [segment for segment in replica.log.chain if segment.indexes.is_stale]
             for segment in stale:
                 path = segment.indexes.offset_path
@@ -163,14 +163,14 @@ class Replicas:
     def damage_is_known(self, turn: Turn) -> None:
         """The controller knows which logs are damaged: remove the files that mark them."""
         for tp in self.damaged:
-            replica = self._known.replicas.get(tp)
+            replica = self._state.replicas.get(tp)
             if replica is not None and not replica.offline:
                 damage.unmark(turn, replica.log.directory)
         self.damaged.clear()
 
     def log_config(self, topic: str) -> LogConfig:
-        known = self._known
-        return known.settings.log_config(known.image.overrides(TOPIC_RESOURCE, topic))
+        state = self._state
+        return state.settings.log_config(state.image.overrides(TOPIC_RESOURCE, topic))
 
     def _log(self, tp: TopicPartition, directory: str) -> PartitionLog:
         return PartitionLog(
@@ -202,7 +202,7 @@ class Replicas:
                 is_offline=bool(replica.log.failure),
                 has_lost_start=replica.log.has_lost_start,
             )
-            for replica in self._known.replicas.values()
+            for replica in self._state.replicas.values()
             if replica.log.failure or not replica.offline
         ]
 
@@ -212,11 +212,11 @@ class Replicas:
         `clear` then deletes those that have evidently moved, and sets the others aside. Returns the
         removed replicas."""
         strays = []
-        for replica in list(self._known.replicas.values()):
+        for replica in list(self._state.replicas.values()):
             topic = image.topic_by_id(replica.topic_id)
             state = topic.partitions.get(replica.tp.partition) if topic is not None else None
             is_namesake = topic is not None and topic.name == replica.tp.topic
-            if state is None or not is_namesake or self._known.broker_id not in state.replicas:
+            if state is None or not is_namesake or self._state.broker_id not in state.replicas:
                 strays.append(replica)
                 if state is not None and is_namesake and _is_older(replica, state):
                     turn.trace(traces.ReplicaMovedAway(*replica.tp, replica.log.log_end_offset))
@@ -325,11 +325,11 @@ class Replicas:
         self._checkpoints.settled()
 
     def _add(self, replica: Replica, directory: str) -> None:
-        self._known.replicas[replica.tp] = replica
+        self._state.replicas[replica.tp] = replica
         self._by_directory[directory] = replica
 
     def _remove(self, replica: Replica) -> None:
-        del self._known.replicas[replica.tp]
+        del self._state.replicas[replica.tp]
         del self._by_directory[replica.log.directory]
         # These files are deleted together with the directory. Do not delete them by their names,
         # which may belong to a new replica within this turn.

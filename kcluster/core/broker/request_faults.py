@@ -32,8 +32,8 @@ from kcluster.wire.request_fault import RequestFault
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.members import Members
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.members import Peers
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.turn import Turn
 
@@ -81,8 +81,8 @@ class FaultyAnswer:
         if fault.no_answer:
             return None
         if fault.error:
-            is_meant = self._faults.meant(fault) if fault.topic else None
-            put_error(call.header.api_key, response, fault.error, is_meant)
+            is_selected = self._faults.topic_filter(fault) if fault.topic else None
+            put_error(call.header.api_key, response, fault.error, is_selected)
             self._faults.name_leaders(call, response)
         if fault.delay_ms and fault.after and not _only_reads(call):
             self._faults.wait(
@@ -95,8 +95,8 @@ class FaultyAnswer:
 class RequestFaults:
     def __init__(
         self,
-        known: Known,
-        members: Members,
+        state: BrokerState,
+        peers: Peers,
         deadlines: Deadlines,
         random: Random,
         first_batches: RefusedFirstBatches,
@@ -104,8 +104,8 @@ class RequestFaults:
     ) -> None:
         """`postpone` holds back a request, and all later ones of its connection, until the function
         that it returns is called."""
-        self._known = known
-        self._members = members
+        self._state = state
+        self._peers = peers
         self._deadlines = deadlines
         self._random = random
         self._first_batches = first_batches
@@ -163,7 +163,7 @@ class RequestFaults:
         # A member names a partition to its share session only once (KIP-932). If the rest of that
         # request succeeded, the member would never notice that the session lacks the partition.
         if fault.topic and fault.error and call.header.api_key != SHARE_FETCH:
-            request, rest = divide(request, self.meant(fault))
+            request, rest = divide(request, self.topic_filter(fault))
         has_no_answer = False
         if isinstance(request, produce.ProduceRequest):
             has_no_answer = not request.acks
@@ -203,16 +203,16 @@ class RequestFaults:
         leaders = set()
         for topic in response.responses:
             name = topic.name if is_produce else topic.topic
-            name = name or self._known.image.topic_names.get(topic.topic_id, "")
+            name = name or self._state.image.topic_names.get(topic.topic_id, "")
             for part in topic.partition_responses if is_produce else topic.partitions:
                 if part.error_code in leadership.MOVED:
                     index = part.index if is_produce else part.partition_index
-                    leader, epoch = leadership.current(self._known, self._members, name, index)
+                    leader, epoch = leadership.current(self._state, self._peers, name, index)
                     part.current_leader.leader_id = leader
                     part.current_leader.leader_epoch = epoch
                     leaders.add(leader)
         endpoint: Any = produce.NodeEndpoint if is_produce else fetch.NodeEndpoint
-        brokers = leadership.members(self._known, leaders)
+        brokers = leadership.registered(self._state, leaders)
         response.node_endpoints = endpoints(call.connection.origin, brokers, endpoint)
 
     def wait(self, turn: Turn, number: int, wait_ms: int, then: Callable[[Turn], None]) -> None:
@@ -248,20 +248,20 @@ class RequestFaults:
         return (
             not fault.topic
             or getattr(request, "topics", ()) is None
-            or any(map(self.meant(fault), topics_of(request)))
+            or any(map(self.topic_filter(fault), topics_of(request)))
         )
 
-    def meant(self, fault: RequestFault) -> Callable[[Struct], bool]:
+    def topic_filter(self, fault: RequestFault) -> Callable[[Struct], bool]:
         """Whether a fault is meant for this topic of a request or a response."""
-        topic = self._known.image.topics.get(fault.topic)
+        topic = self._state.image.topics.get(fault.topic)
 
-        def is_meant(named: Struct) -> bool:
+        def is_selected(named: Struct) -> bool:
             names = (getattr(named, name, None) for name in ("name", "topic", "topic_name"))
             return fault.topic in names or (
                 topic is not None and getattr(named, "topic_id", None) == topic.id
             )
 
-        return is_meant
+        return is_selected
 
 
 def _only_reads(call: Call) -> bool:

@@ -25,11 +25,13 @@ from kcluster.wire.messages.produce import ProduceRequest
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
-def serve_repeated(broker: Parts, connection: Connection, frame: memoryview, turn: Turn) -> bool:
+def serve_on_fast_path(
+    broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn
+) -> bool:
     """Serve a request the short way if it repeats an earlier one of its connection. Returns whether
     it was served.
 
@@ -38,13 +40,16 @@ def serve_repeated(broker: Parts, connection: Connection, frame: memoryview, tur
     """
     if broker.quotas.is_active or broker.request_faults is not None:
         return False
-    return (bool(connection.forms) and repeated_produce.serve(broker, connection, frame, turn)) or (
-        bool(connection.fetches) and repeated_fetch.serve(broker, connection, frame, turn)
+    return (
+        bool(connection.produce_templates)
+        and repeated_produce.serve(broker, connection, frame, turn)
+    ) or (
+        bool(connection.fetch_templates) and repeated_fetch.serve(broker, connection, frame, turn)
     )
 
 
 def serve(
-    broker: Parts,
+    broker: BrokerContext,
     connection: Connection,
     frame: memoryview,
     turn: Turn,
@@ -91,8 +96,8 @@ def serve(
         return True
     connection.calls.append(call)
     whole = message
-    if broker.rights is not None and connection.number >= 0:
-        allowed = broker.rights.begin(call, message, turn)
+    if broker.authorization is not None and connection.number >= 0:
+        allowed = broker.authorization.begin(call, message, turn)
         if allowed is None:
             return True
         message = allowed
@@ -100,12 +105,12 @@ def serve(
         type(message) is FetchRequest
         and message is whole
         and connection.number >= 0
-        and len(connection.fetches) < repeated_fetch.FORMS_MAX
+        and len(connection.fetch_templates) < repeated_fetch.TEMPLATES_MAX
     ):
         # The handler clears some of its fields.
         repeated_fetch.remember(broker, connection, frame, header.api_version, message)
     if type(message) is FetchRequest and not connection.has_fetched:
-        broker.readers.begin(connection, message, turn)
+        broker.fetch_events.begin(connection, message, turn)
     if broker.request_faults is not None and connection.number != OTHER_BROKER:
         passed = broker.request_faults.begin(call, message, frame, turn)
         if passed is None:
@@ -122,7 +127,7 @@ def serve(
         and message is whole
         and call.parts is None
         and connection.number >= 0
-        and len(connection.forms) < repeated_produce.FORMS_MAX
+        and len(connection.produce_templates) < repeated_produce.TEMPLATES_MAX
     ):
         repeated_produce.remember(connection, frame, header.api_version, message)
     return True

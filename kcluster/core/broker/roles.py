@@ -7,11 +7,11 @@
 
 A change may concern thousands of partitions, for example when a broker fails. It is then applied in
 many turns, `PARTITIONS_PER_TURN` in each, so that requests and heartbeats are served in between.
-The metadata (`Known.image`) has the whole change at once. Until a partition's turn has come, the
+The metadata (`BrokerState.image`) has the whole change at once. Until a partition's turn has come, the
 broker behaves as if the change had not arrived yet: it answers requests for a new partition with
 NOT_LEADER_OR_FOLLOWER, and keeps its role in an old one in the old leader epoch, which other
 brokers fence. When all partitions are done, it reports to the controller that the metadata is
-applied (`Known.applied_offset`).
+applied (`BrokerState.applied_offset`).
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from kcluster.wire import bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.members import Members
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.members import Peers
     from kcluster.core.broker.replicas import Replicas
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.metadata.image import Changes
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.streams import OutgoingStreams
@@ -72,9 +72,9 @@ class ApplyDue(Timer, msgspec.Struct):
 class Roles:
     def __init__(
         self,
-        known: Known,
-        unsettled: Unsettled,
-        members: Members,
+        state: BrokerState,
+        pending_work: PendingWork,
+        peers: Peers,
         replica_set: Replicas,
         outgoing: OutgoingStreams,
         incoming: IncomingStreams,
@@ -82,9 +82,9 @@ class Roles:
         role_changed: Callable[[Replica, Turn], None],
     ) -> None:
         """`role_changed` is called when this broker begins or ceases to lead a partition."""
-        self._known = known
-        self._unsettled = unsettled
-        self._members = members
+        self._state = state
+        self._pending_work = pending_work
+        self._peers = peers
         self._replica_set = replica_set
         self._outgoing = outgoing
         self._incoming = incoming
@@ -108,11 +108,11 @@ class Roles:
 
     # --- metadata -------------------------------------------------------------------------
 
-    def take_in(self, changes: Changes, turn: Turn) -> None:
+    def queue_changes(self, changes: Changes, turn: Turn) -> None:
         """Remove the replicas of deleted topics. Changed partitions wait for `apply`."""
         deleted = {topic_id for _, topic_id in changes.topics_deleted}
         if deleted:
-            for replica in [r for r in self._known.replicas.values() if r.topic_id in deleted]:
+            for replica in [r for r in self._state.replicas.values() if r.topic_id in deleted]:
                 self.stand_down(replica, turn)
                 self._replica_set.delete(replica)
         # The newest changes come first, so that they do not wait for the rest of an earlier one.
@@ -128,17 +128,17 @@ class Roles:
         """A sort key: partitions with records come first, because clients may wait for their new
         leaders."""
         topic_id, partition = key
-        name = self._known.image.topic_names.get(topic_id, "")
-        replica = self._known.replicas.get(TopicPartition(name, partition))
+        name = self._state.image.topic_names.get(topic_id, "")
+        replica = self._state.replicas.get(TopicPartition(name, partition))
         return replica is None or not replica.log.log_end_offset, key
 
     def apply_more(self, event: ApplyDue, turn: Turn) -> None:
         self._is_armed = False
-        if self._known.is_closing:
+        if self._state.is_closing:
             return
-        before = self._known.applied_offset
+        before = self._state.applied_offset
         self._apply_some(turn)
-        if self._known.applied_offset > before:
+        if self._state.applied_offset > before:
             self._channel.report_failures(turn, self.is_counted_on)
             self._channel.heartbeat(turn)
 
@@ -160,19 +160,19 @@ class Roles:
         self._room -= len(keys)
         self._room -= replicas.clear(turn, self._room)
         if not self._changed:
-            self._known.applied_offset = self._known.image.next_offset
+            self._state.applied_offset = self._state.image.next_offset
         if (self._changed or replicas.has_leftovers) and not self._is_armed:
             self._is_armed = True
             turn.after(0, ApplyDue())
 
     def _apply_partition(self, topic_id: bytes, partition: int, turn: Turn) -> None:
-        topic = self._known.image.topic_by_id(topic_id)
+        topic = self._state.image.topic_by_id(topic_id)
         state = topic.partitions.get(partition) if topic is not None else None
         if topic is None or state is None:
             return
         tp = TopicPartition(topic.name, partition)
-        replica = self._known.replicas.get(tp)
-        if self._known.broker_id not in state.replicas:
+        replica = self._state.replicas.get(tp)
+        if self._state.broker_id not in state.replicas:
             if replica is not None:
                 self.move_away(replica, turn)
             return
@@ -186,9 +186,9 @@ class Roles:
             replica.state = state
             self._channel.log_failed(topic_id, partition)
             return
-        if replica.apply(turn, self._known.broker_id, state, self._incoming, self._outgoing):
+        if replica.apply(turn, self._state.broker_id, state, self._incoming, self._outgoing):
             self.proposing.pop(replica, None)
-            self._unsettled.mark_dirty(replica)
+            self._pending_work.mark_dirty(replica)
             self._role_changed(replica, turn)
 
     def move_away(self, replica: Replica, turn: Turn) -> None:
@@ -234,9 +234,9 @@ class Roles:
     def _open(self, source: int, incarnation: int, entry: bus.OpenEntry, turn: Turn) -> ErrorCode:
         """Open one stream, or return the error. When the follower knows a newer leader epoch than
         this broker, its request is kept until the metadata arrives here."""
-        name = self._known.image.topic_names.get(entry.topic_id)
+        name = self._state.image.topic_names.get(entry.topic_id)
         replica = (
-            self._known.replicas.get(TopicPartition(name, entry.partition))
+            self._state.replicas.get(TopicPartition(name, entry.partition))
             if name is not None
             else None
         )
@@ -259,7 +259,7 @@ class Roles:
             # controller may be adding it to the ISR. The follower will repeat its request.
             return ErrorCode.REPLICA_NOT_AVAILABLE
         self._outgoing.open(source, incarnation, entry, replica, turn)
-        self._unsettled.mark_dirty(replica)
+        self._pending_work.mark_dirty(replica)
         return ErrorCode.NONE
 
     def _open_early(self, key: PartitionKey, turn: Turn) -> None:
@@ -279,35 +279,35 @@ class Roles:
 
     # --- the ISR --------------------------------------------------------------------------
 
-    def look_for_joiners(self, replica: Replica, turn: Turn) -> None:
+    def expand_isr(self, replica: Replica, turn: Turn) -> None:
         """Propose to add a follower to the ISR that has caught up."""
         leader = replica.leader
         assert leader is not None
-        if self._known.is_frozen or leader.proposal is not None:
+        if self._state.is_frozen or leader.proposal is not None:
             return
         for id, follower in leader.followers.items():
             if (
                 id not in leader.isr
                 and leader.may_join(follower)
-                and leader.propose_expansion(follower, turn.now_ms, self._members)
+                and leader.propose_expansion(follower, turn.now_ms, self._peers)
             ):
                 # From now on, the high watermark also waits for this follower (INV-4).
                 self.proposing[replica] = None
                 return
 
-    def look_for_laggards(self, turn: Turn) -> None:
+    def shrink_isrs(self, turn: Turn) -> None:
         """Propose to remove followers from the ISR that lag behind."""
-        for replica in self._known.replicas.values():
+        for replica in self._state.replicas.values():
             leader = replica.leader
             if leader is None:
                 continue
             # The high watermark also waits for followers outside the ISR that keep up. When one of
             # them no longer does, the high watermark may rise.
-            self._unsettled.mark_dirty(replica)
-            if self._known.is_frozen:
+            self._pending_work.mark_dirty(replica)
+            if self._state.is_frozen:
                 continue
-            lagging = leader.lagging(turn.now_ms, self._known.lag_max_ms)
-            if lagging and leader.propose_shrink(lagging, turn.now_ms, self._members):
+            lagging = leader.lagging(turn.now_ms, self._state.lag_max_ms)
+            if lagging and leader.propose_shrink(lagging, turn.now_ms, self._peers):
                 self.proposing[replica] = None
                 _trace_laggards(turn, replica, leader, lagging)
 
@@ -318,7 +318,7 @@ class Roles:
             for replica in self.proposing
             if replica.leader is not None and replica.leader.proposal is not None
         }
-        if not self._known.is_frozen:
+        if not self._state.is_frozen:
             self._channel.propose(turn, list(self.proposing))
 
     # --- offline --------------------------------------------------------------------------
@@ -336,9 +336,9 @@ class Roles:
 
     def is_counted_on(self, topic_id: bytes, partition: int) -> bool:
         """Whether this broker leads the partition or is in its ISR, according to the metadata."""
-        topic = self._known.image.topic_by_id(topic_id)
+        topic = self._state.image.topic_by_id(topic_id)
         state = topic.partitions.get(partition) if topic is not None else None
-        me = self._known.broker_id
+        me = self._state.broker_id
         return state is not None and (state.leader == me or me in state.isr)
 
 

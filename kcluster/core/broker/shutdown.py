@@ -28,7 +28,7 @@ from kcluster.core.turn import Replace, Sync, Synced, Timer, Turn
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.roles import Roles
 
 LEAVE_MS: Final = 5000
@@ -52,9 +52,9 @@ class ShutdownOverdue(Timer, msgspec.Struct):
 
 class Shutdown:
     def __init__(
-        self, known: Known, checkpoints: Checkpoints, roles: Roles, channel: ControllerChannel
+        self, state: BrokerState, checkpoints: Checkpoints, roles: Roles, channel: ControllerChannel
     ) -> None:
-        self._known = known
+        self._state = state
         self._checkpoints = checkpoints
         self._roles = roles
         self._channel = channel
@@ -67,9 +67,9 @@ class Shutdown:
         return self.stage is Stage.COMPLETE
 
     def begin(self, turn: Turn, *, controlled: bool) -> None:
-        if self._known.is_closing:
+        if self._state.is_closing:
             return
-        if controlled and self._known.broker_epoch >= 0 and not self._known.is_frozen:
+        if controlled and self._state.broker_epoch >= 0 and not self._state.is_frozen:
             if self.stage is Stage.SERVING:
                 self.stage = Stage.LEAVING
                 self._channel.wants_shutdown = True
@@ -98,9 +98,9 @@ class Shutdown:
     def _close(self, turn: Turn) -> None:
         self._roles.apply_all(turn)
         self.stage = Stage.CLOSING
-        self._known.is_closing = True
+        self._state.is_closing = True
         turn.after(CLOSE_MS, ShutdownOverdue(Stage.CLOSING))
-        for replica in self._known.replicas.values():
+        for replica in self._state.replicas.values():
             self._roles.stand_down(replica, turn)
             if replica.offline:
                 self._is_clean = False
@@ -129,10 +129,10 @@ class Shutdown:
             self._note_syncs(turn)
             if not self._syncs:
                 self.stage = Stage.MARKED
-                self._checkpoints.write_high_watermarks(turn, self._known.replicas.values())
-                self._checkpoints.write_recovery_points(turn, self._known.replicas.values())
-                if self._is_clean and not any(r.offline for r in self._known.replicas.values()):
-                    text = f'{{"version":0,"brokerEpoch":{self._known.broker_epoch}}}'
+                self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
+                self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
+                if self._is_clean and not any(r.offline for r in self._state.replicas.values()):
+                    text = f'{{"version":0,"brokerEpoch":{self._state.broker_epoch}}}'
                     turn.disk.append(Replace(CLEAN_SHUTDOWN, text.encode(), durable=True))
         elif self.stage is Stage.MARKED:
             self.stage = Stage.COMPLETE

@@ -5,7 +5,7 @@
 
 Any other request closes the connection. In place of a token, it first gets an error.
 
-A broker imports this module when its cluster has SASL mechanisms. Each connection has a `SignIn`
+A broker imports this module when its cluster has SASL mechanisms. Each connection has a `Authentication`
 then, until its client has signed in for good. With `connections.max.reauth.ms`, the client has to
 sign in again on the same connection (KIP-368).
 
@@ -25,11 +25,11 @@ from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.refusals import Refusals
 from kcluster.core.signin.exchange import (
     Accepted,
-    Answer,
     Challenge,
     Check,
     Exchange,
-    Refused,
+    Rejected,
+    StepResult,
 )
 from kcluster.core.signin.keys import Key
 from kcluster.core.signin.oauth import OauthExchange
@@ -49,7 +49,7 @@ from kcluster.wire.messages.sasl_handshake import SaslHandshakeResponse
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Connections
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.turn import Part, Turn
 
 _SCRAM: Final = {mechanism.title: mechanism for mechanism in ScramMechanism}
@@ -81,18 +81,18 @@ class Stage(Enum):
     """The same, after version 0 of SaslHandshake: frames are tokens."""
     CHECKING = auto()
     """A password is being checked. Requests wait."""
-    SIGNED_IN = auto()
+    AUTHENTICATED = auto()
     """All requests are served until the session ends."""
     FAILED = auto()
     """The connection is about to be closed. Nothing is served."""
 
 
-class SignIns:
+class Authenticator:
     """What the sign-ins of all connections of a broker share."""
 
     def __init__(
         self,
-        known: Known,
+        state: BrokerState,
         connections: Connections,
         deadlines: Deadlines,
         random: Random,
@@ -105,7 +105,7 @@ class SignIns:
         then posts it as an event. `serve` serves a request. `token_keys` returns the keys that
         sign tokens. Salts for unknown users are derived from `salt_secret`, which all brokers share
         and no client knows."""
-        self.known = known
+        self.state = state
         self.connections = connections
         self.deadlines = deadlines
         self.random = random
@@ -115,12 +115,12 @@ class SignIns:
         self._salt_secret = salt_secret
         self.refusals = Refusals()
 
-    def begin(self, connection: Connection) -> SignIn:
-        return SignIn(self, connection)
+    def begin(self, connection: Connection) -> Authentication:
+        return Authentication(self, connection)
 
     def exchange(self, mechanism: str, turn: Turn) -> Exchange:
         """A new exchange with one of the mechanisms that the cluster has."""
-        image = self.known.image
+        image = self.state.image
         if mechanism == "OAUTHBEARER":
             return OauthExchange(self._token_rules(), turn.real_ms)
         if mechanism == "PLAIN":
@@ -129,7 +129,7 @@ class SignIns:
         return ScramExchange(_SCRAM[mechanism], image.credentials, self._salt_secret, nonce)
 
     def _token_rules(self) -> TokenRules:
-        settings = self.known.settings
+        settings = self.state.settings
         prefix = "sasl.oauthbearer."
         audience = settings.text(f"{prefix}expected.audience").split(",")
         return TokenRules(
@@ -149,9 +149,9 @@ class BareToken:
     when_next = None
     mute_ms = 0
 
-    def __init__(self, sign_in: SignIn) -> None:
-        self._connections = sign_in.shared.connections
-        self.connection = sign_in.connection
+    def __init__(self, authentication: Authentication) -> None:
+        self._connections = authentication.shared.connections
+        self.connection = authentication.connection
         self.parts: list[Part] | None = None
         self.connection.calls.append(self)
 
@@ -163,23 +163,25 @@ class BareToken:
 class CheckEnded(Timer):
     """A password that is checked in a thread, and then an event."""
 
-    __slots__ = ("_check", "_sign_in", "answer", "refuse", "reply")
+    __slots__ = ("_authentication", "_check", "answer", "refuse", "reply")
 
-    def __init__(self, sign_in: SignIn, check: Check, reply: Reply, refuse: Refuse) -> None:
-        self._sign_in = sign_in
+    def __init__(
+        self, authentication: Authentication, check: Check, reply: Reply, refuse: Refuse
+    ) -> None:
+        self._authentication = authentication
         self._check = check
         self.reply = reply
         self.refuse = refuse
-        self.answer: Accepted | Refused | None = None
+        self.answer: Accepted | Rejected | None = None
 
     def run(self) -> None:
         self.answer = self._check.run()
 
     def ended(self, turn: Turn) -> None:
-        self._sign_in.checked(self, turn)
+        self._authentication.checked(self, turn)
 
 
-class SignIn:
+class Authentication:
     """The sign-in of one connection. It is a `Gate`."""
 
     __slots__ = (
@@ -187,7 +189,7 @@ class SignIn:
         "connection", "shared",
     )  # fmt: skip
 
-    def __init__(self, shared: SignIns, connection: Connection) -> None:
+    def __init__(self, shared: Authenticator, connection: Connection) -> None:
         self.shared = shared
         self.connection = connection
         self._stage = Stage.BEGINNING
@@ -225,7 +227,7 @@ class SignIn:
                 if may_pass:
                     self._held.append(memoryview(bytearray(frame)))
                     return False
-            case Stage.SIGNED_IN:
+            case Stage.AUTHENTICATED:
                 assert self._ends_ms is not None, "only a session that ends has a gate"
                 may_pass = turn.now_ms <= self._ends_ms or key == SASL_HANDSHAKE
             case Stage.FAILED:
@@ -253,13 +255,13 @@ class SignIn:
         call = Call(connections, self.connection, header, NO_BODY)
         self.connection.calls.append(call)
         refused = self._answer(b"", turn)  # it knows why the last token was refused
-        assert isinstance(refused, Refused), "an empty token was accepted"
+        assert isinstance(refused, Rejected), "an empty token was accepted"
         self._fail(turn, lambda later, _: call.answer(later, response), refused)
         return True
 
     def handshake(self, call: Call, mechanism: str, turn: Turn) -> SaslHandshakeResponse | None:
-        offered = list(self.shared.known.security.mechanisms)
-        if self._stage is Stage.SIGNED_IN:
+        offered = list(self.shared.state.security.mechanisms)
+        if self._stage is Stage.AUTHENTICATED:
             if self._begun_ms is not None and turn.now_ms - self._begun_ms < AGAIN_MS:
                 return SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
             self._begun_ms = turn.now_ms
@@ -271,7 +273,7 @@ class SignIn:
             )
             self._mechanism = ""  # the client has chosen it, so it may be anything
             why = f"it wants a mechanism other than {', '.join(offered)}"
-            self._fail(turn, lambda later, _: call.answer(later, refusal), Refused(why))
+            self._fail(turn, lambda later, _: call.answer(later, refusal), Rejected(why))
             return None
         self._mechanism = mechanism
         has_headers = call.header.api_version > 0
@@ -312,10 +314,10 @@ class SignIn:
 
     # --- outcomes ---------------------------------------------------------------------------
 
-    def _answer(self, token: bytes, turn: Turn) -> Answer:
+    def _answer(self, token: bytes, turn: Turn) -> StepResult:
         # The TCP server applies this limit only until the first sign-in of a connection.
-        if 0 <= self.shared.known.settings.int("sasl.server.max.receive.size") < len(token):
-            return Refused(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
+        if 0 <= self.shared.state.settings.int("sasl.server.max.receive.size") < len(token):
+            return Rejected(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
         if self._exchange is None:
             # It begins with the first token, which a client may have made after the handshake.
             self._exchange = self.shared.exchange(self._mechanism, turn)
@@ -332,7 +334,7 @@ class SignIn:
         for frame in held:
             self.shared.serve(connection, frame, turn)
 
-    def _take(self, answer: Answer, turn: Turn, reply: Reply, refuse: Refuse) -> None:
+    def _take(self, answer: StepResult, turn: Turn, reply: Reply, refuse: Refuse) -> None:
         """Act on what the mechanism has answered."""
         connection = self.connection
         if (
@@ -341,11 +343,11 @@ class SignIn:
             and answer.user != connection.user
         ):
             # A session keeps its user.
-            answer = Refused(f"the session belongs to {connection.user}", answer.user)
+            answer = Rejected(f"the session belongs to {connection.user}", answer.user)
         match answer:
             case Challenge(token):
                 reply(turn, token, 0)
-            case Refused():
+            case Rejected():
                 self._fail(turn, refuse, answer)
             case Accepted(user, token):
                 connection.user = user
@@ -354,13 +356,13 @@ class SignIn:
                 if lifetime_ms is None:
                     connection.gate = None
                 else:
-                    self._stage = Stage.SIGNED_IN
+                    self._stage = Stage.AUTHENTICATED
                     self._ends_ms = turn.now_ms + lifetime_ms
                 reply(turn, token, lifetime_ms or 0)
                 # All earlier requests are answered, so this reply is sent now, if the client is
                 # still there.
                 if turn.replies and turn.replies[-1].connection == connection.number:
-                    turn.replies[-1].has_signed_in = True
+                    turn.replies[-1].is_authenticated = True
             case _:
                 self._stage = Stage.CHECKING
                 self.shared.work(CheckEnded(self, answer, reply, refuse))
@@ -369,21 +371,23 @@ class SignIn:
         """The length of the session; None when it does not end. It ends with the client's token,
         even without `connections.max.reauth.ms` (KAFKA-13848)."""
         limits = []
-        if (most_ms := self.shared.known.settings.int("connections.max.reauth.ms")) > 0:
+        if (most_ms := self.shared.state.settings.int("connections.max.reauth.ms")) > 0:
             limits.append(most_ms)
         if accepted.ends_ms is not None:
             limits.append(max(accepted.ends_ms - turn.real_ms, 0))
         return min(limits, default=None)
 
-    def _fail(self, turn: Turn, refuse: Refuse, refused: Refused) -> None:
+    def _fail(self, turn: Turn, refuse: Refuse, refused: Rejected) -> None:
         """Report the failure. Send the error and close the connection, but only after a delay,
         which slows down whoever guesses passwords (KIP-306)."""
         self._stage = Stage.FAILED
         self._exchange = None
         shared = self.shared
         address = self.connection.origin.client
-        shared.refusals.sign_in(refused.user, address, self._mechanism, refused.why, turn)
-        delay_ms = shared.known.settings.int("connection.failed.authentication.delay.ms")
+        shared.refusals.authentication_failed(
+            refused.user, address, self._mechanism, refused.why, turn
+        )
+        delay_ms = shared.state.settings.int("connection.failed.authentication.delay.ms")
 
         def refuse_and_close(later: Turn) -> None:
             refuse(later, refused.text)

@@ -17,7 +17,7 @@ from kcluster.wire import monitoring
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Connections
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactions import Transactions
@@ -40,13 +40,13 @@ this often, so that a broker with a thousand of them spends less than 1 % of its
 class Status:
     def __init__(
         self,
-        known: Known,
+        state: BrokerState,
         replica_set: Replicas,
         connections: Connections,
         traffic: TrafficCounts,
         transactions: Transactions,
     ) -> None:
-        self._known = known
+        self._state = state
         self._replica_set = replica_set
         self._connections = connections
         self._traffic = traffic
@@ -89,7 +89,7 @@ class Status:
     def describe_image(
         self, message: monitoring.DescribeImage, received: Received, turn: Turn
     ) -> None:
-        image = self._known.image
+        image = self._state.image
         turn.send(
             received.source,
             monitoring.Image(message.request, image.next_offset),
@@ -111,7 +111,7 @@ class Status:
         gone: list[TopicPartition] = []
         if turn.now_ms >= self._replicas_due_ms:
             changed, gone = self._changed_replicas()
-            pause_ms = min(len(self._known.replicas) * MS_PER_REPLICA, REPLICAS_MS_MAX)
+            pause_ms = min(len(self._state.replicas) * MS_PER_REPLICA, REPLICAS_MS_MAX)
             self._replicas_due_ms = turn.now_ms + pause_ms
         counters = self._counters(turn.now_ms)
         transactions = self._open_transactions(turn)
@@ -131,9 +131,9 @@ class Status:
 
     def _changed_replicas(self) -> tuple[list[monitoring.ReplicaState], list[TopicPartition]]:
         """The replicas that have changed since the last call, and those that are gone."""
-        gone = [tp for tp in self._sent if tp not in self._known.replicas]
+        gone = [tp for tp in self._sent if tp not in self._state.replicas]
         changed = []
-        for tp, replica in self._known.replicas.items():
+        for tp, replica in self._state.replicas.items():
             now = _figures(replica)
             if self._sent.get(tp) != now:
                 self._sent[tp] = now
@@ -145,7 +145,7 @@ class Status:
     def _whole(self, request: int, number: int, turn: Turn) -> monitoring.Replicas:
         replicas = self._replica_set
         everything = [
-            replicas.describe(replica) for _, replica in sorted(self._known.replicas.items())
+            replicas.describe(replica) for _, replica in sorted(self._state.replicas.items())
         ]
         return self._replicas(
             request,
@@ -165,24 +165,24 @@ class Status:
         counters: monitoring.Counters,
         transactions: list[monitoring.CoordinatedTransaction],
     ) -> monitoring.Replicas:
-        known, notices = self._known, self._replica_set.notices
+        state, notices = self._state, self._replica_set.notices
         return monitoring.Replicas(
-            request, known.broker_id, known.broker_epoch, replicas, notices, list(gone), number,
+            request, state.broker_id, state.broker_epoch, replicas, notices, list(gone), number,
             counters, transactions,
         )  # fmt: skip
 
     def _open_transactions(self, turn: Turn) -> list[monitoring.CoordinatedTransaction]:
         ahead_ms = turn.clock.ahead_ms  # what reads this computes ages with the real time
         found = [
-            monitoring.CoordinatedTransaction(id, known.producer.id, known.started_ms - ahead_ms)
+            monitoring.CoordinatedTransaction(id, txn.producer.id, txn.started_ms - ahead_ms)
             for shard in self._transactions.shards.values()
             for id, entry in shard.open.items()
-            if turn.wall_ms - (known := entry.transaction).started_ms > OPEN_MS
+            if turn.wall_ms - (txn := entry.transaction).started_ms > OPEN_MS
         ]
         return sorted(found, key=lambda each: each.started_ms)[:TRANSACTIONS_MAX]
 
     def _counters(self, now_ms: int) -> monitoring.Counters:
-        self._traffic.keep(self._known.image.topics)
+        self._traffic.keep(self._state.image.topics)
         clients = self._connections
         requests, connections = self.meter()
         topics = {

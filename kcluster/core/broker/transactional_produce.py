@@ -29,7 +29,7 @@ from kcluster.wire.records import HEADER_BYTES, read_header
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.verification import Verification
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.produce import ProduceRequest
@@ -74,8 +74,8 @@ class Waiting(msgspec.Struct, eq=False):
 class TransactionalProduce:
     """All Produce requests of transactions that a broker has not appended yet."""
 
-    def __init__(self, known: Known, verification: Verification) -> None:
-        self._known = known
+    def __init__(self, state: BrokerState, verification: Verification) -> None:
+        self._state = state
         self._verification = verification
         self._waiting: dict[Key, deque[Waiting]] = {}
         """In the order of arrival. The first one waits for the coordinator."""
@@ -110,7 +110,7 @@ class TransactionalProduce:
                 queue.append(arrived)
             else:
                 self._waiting[key] = deque([arrived])
-                self._go_on(turn, key)
+                self._serve_queue(turn, key)
 
     def _transactional(
         self, request: ProduceRequest
@@ -119,7 +119,7 @@ class TransactionalProduce:
         producers: set[Producer] = set()
         sequences: dict[TopicPartition, int] = {}
         for topic in request.topic_data:
-            name = topic.name or self._known.image.topic_names.get(topic.topic_id, "")
+            name = topic.name or self._state.image.topic_names.get(topic.topic_id, "")
             for data in topic.partition_data:
                 if data.records is None or len(data.records) < HEADER_BYTES:
                     continue
@@ -139,7 +139,7 @@ class TransactionalProduce:
             and self._verification.is_needed(tp, producer, adds=waiting.adds)
         ]
 
-    def _go_on(self, turn: Turn, key: Key) -> None:
+    def _serve_queue(self, turn: Turn, key: Key) -> None:
         """Append what waits, up to the next request about which the coordinator must be asked."""
         queue = self._waiting[key]
         while queue:
@@ -163,7 +163,7 @@ class TransactionalProduce:
 
         def answered(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
             self._refuse(key, errors)
-            self._go_on(later, key)
+            self._serve_queue(later, key)
 
         id, producer = key
         self._verification.verify(turn, id, producer, partitions, answered, adds=adds)
@@ -177,7 +177,7 @@ class TransactionalProduce:
         """With version 2 of the protocol, the first batch of a producer in a log has sequence 0.
         Another one must not overtake it (KAFKA-18202)."""
         for tp, sequence in waiting.sequences.items():
-            replica = self._known.replicas.get(tp)
+            replica = self._state.replicas.get(tp)
             if replica is None or replica.leader is None:
                 continue
             is_first = waiting.producer_id not in replica.log.producers
@@ -188,7 +188,7 @@ class TransactionalProduce:
         call = waiting.call
         if waiting.adds:
             self._check_sequences(waiting)
-        if self._known.may_serve:
+        if self._state.may_serve:
             waiting.append(turn, {tp: _refusal(e, call) for tp, e in waiting.errors.items()})
         else:
             # Another broker may lead the partitions by now (INV-19). The client tries again.

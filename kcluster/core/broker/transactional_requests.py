@@ -122,10 +122,12 @@ class TransactionalRequests:
         """Serve the request of a transactional producer. `fenced_version` is the first version of
         its API with PRODUCER_FENCED. Before, the error is INVALID_PRODUCER_EPOCH (KIP-588)."""
 
-        def known(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
+        def respond_in_version(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
             if error == ErrorCode.PRODUCER_FENCED and call.header.api_version < fenced_version:
                 error = ErrorCode.INVALID_PRODUCER_EPOCH
             answer(later, error, producer)
 
         queue = self.by_id.setdefault(id, deque())
-        TransactionalRequest(self, id, queue, act, known, turn.now_ms + BUSY_MS).start(turn)
+        TransactionalRequest(self, id, queue, act, respond_in_version, turn.now_ms + BUSY_MS).start(
+            turn
+        )

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core import traces
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
-from kcluster.core.frequency import PERIOD_MS, Frequency
+from kcluster.core.frequency import PERIOD_MS, EventRateLimit
 from kcluster.core.purgatory import Deadlines
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
@@ -22,9 +22,9 @@ from kcluster.wire.messages.create_topics import CreatableTopic
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.producer_ids import ProducerIds
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.coordinators.shard import ShardLog
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.coordinators.transactions.transaction import Transaction
@@ -38,14 +38,14 @@ class EndedTransactions:
     journal would soon have nothing else. So if there are many, it has only their number."""
 
     def __init__(self) -> None:
-        self._frequency = Frequency()
+        self._rate_limit = EventRateLimit()
         self._committed = 0
         self._aborted = 0
         """How many are not reported yet."""
         self._summed_up_ms = 0
 
     def add(self, turn: Turn, id: str, partitions: int, is_commit: bool) -> None:
-        if self._frequency.allows(turn.now_ms):
+        if self._rate_limit.allows(turn.now_ms):
             kind = traces.TransactionCommitted if is_commit else traces.TransactionAborted
             turn.trace(kind(id, partitions))
         elif is_commit:
@@ -64,14 +64,14 @@ class EndedTransactions:
 class Transactions(CoordinatorTopic["TransactionShard"]):
     def __init__(
         self,
-        known: Known,
-        unsettled: Unsettled,
+        state: BrokerState,
+        pending_work: PendingWork,
         forwards: Forwards,
         deadlines: Deadlines,
         producer_ids: ProducerIds,
         bus_requests: BusRequests,
     ) -> None:
-        super().__init__(known, unsettled, forwards, TRANSACTIONS_TOPIC)
+        super().__init__(state, pending_work, forwards, TRANSACTIONS_TOPIC)
         self._deadlines = deadlines
         self._producer_ids = producer_ids
         self._bus_requests = bus_requests
@@ -83,23 +83,23 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
             TransactionShard,
         )
 
-        known = self._known
+        state = self._state
         settings = TransactionSettings(
-            max_timeout_ms=known.settings.int("transaction.max.timeout.ms"),
-            expiration_ms=known.settings.int("transactional.id.expiration.ms"),
+            max_timeout_ms=state.settings.int("transaction.max.timeout.ms"),
+            expiration_ms=state.settings.int("transactional.id.expiration.ms"),
         )
         return TransactionShard(
             log,
             self._deadlines,
             settings,
-            lambda: known.image,
+            lambda: state.image,
             self._producer_ids.ask,
             self._bus_requests.send,
             self.ended.add,
         )
 
     def creatable(self) -> CreatableTopic:
-        settings = self._known.settings
+        settings = self._state.settings
         return self._creatable(
             settings.int("transaction.state.log.num.partitions"),
             settings.int("transaction.state.log.replication.factor"),

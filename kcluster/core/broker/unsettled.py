@@ -18,7 +18,7 @@ class Retried(Protocol):
     def retry(self, turn: Turn) -> None: ...
 
 
-class Unsettled:
+class PendingWork:
     def __init__(self, traffic: TrafficCounts) -> None:
         self._traffic = traffic
         self.replicas: list[Replica] = []

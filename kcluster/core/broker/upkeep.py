@@ -23,8 +23,8 @@ from kcluster.wire.sealing import Seal, Sealed
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.due_work import DueWork
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.due_work import ClockJump
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.roles import Roles
     from kcluster.core.replication.follower import IncomingStreams
@@ -35,7 +35,7 @@ PROBE_INTERVAL_MS: Final = 500
 EXPIRY_PAUSE_MS: Final = 20
 """Expired offsets and segments are deleted in portions, with this pause in between."""
 
-DUE_WORK_PAUSE_MS: Final = 5
+CLOCK_JUMP_PAUSE_MS: Final = 5
 """How soon a broker goes on with what is due, or waits for other brokers, after the clock was
 moved."""
 
@@ -87,11 +87,11 @@ class ProducersDue(Timer, msgspec.Struct):
     """Let the logs forget producers that have not written for long."""
 
 
-class DueWorkGoesOn(Timer, msgspec.Struct):
+class ClockJumpDue(Timer, msgspec.Struct):
     """Do more of what is due since the cluster's clock was moved."""
 
     message: MoveClock
-    work: DueWork
+    work: ClockJump
     is_done: bool = False
 
 
@@ -110,7 +110,7 @@ class RecoveryPointsDue(Timer, msgspec.Struct):
 class Upkeep:
     def __init__(
         self,
-        parts: Parts,
+        context: BrokerContext,
         replica_set: Replicas,
         checkpoints: Checkpoints,
         roles: Roles,
@@ -118,8 +118,8 @@ class Upkeep:
         incoming: IncomingStreams,
         channel: ControllerChannel,
     ) -> None:
-        self._known = parts.known
-        self._parts = parts
+        self._state = context.state
+        self._context = context
         self._replica_set = replica_set
         self._checkpoints = checkpoints
         self._roles = roles
@@ -128,18 +128,18 @@ class Upkeep:
         self._channel = channel
         self._is_flush_armed = False
         self._has_checked_producers = False
-        self._due: DueWorkGoesOn | None = None
-        self.compactions = Compactions(parts.known, parts.unsettled, checkpoints)
+        self._due: ClockJumpDue | None = None
+        self.compactions = Compactions(context.state, context.pending_work, checkpoints)
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
             ProbeDue: self._probe,
-            LagDue: self._look_for_laggards,
+            LagDue: self._shrink_isrs,
             RetentionDue: self._retain,
             OffsetsDue: self._expire_offsets,
             OverdueTransactionsDue: self._abort_overdue,
             TransactionalIdsDue: self._expire_transactional_ids,
             ProducersDue: self._check_producers,
             DeletionDue: lambda event, turn: event.carry_out(turn),
-            DueWorkGoesOn: self._go_on,
+            ClockJumpDue: self._continue_clock_jump,
             FlushDue: self._flush,
             MarksDue: self._checkpoint_marks,
             RecoveryPointsDue: self._checkpoint_recovery_points,
@@ -147,10 +147,10 @@ class Upkeep:
         }
 
     def begin(self, turn: Turn) -> None:
-        settings = self._known.settings
+        settings = self._state.settings
         self.compactions.begin(turn)
         turn.at_next(PROBE_INTERVAL_MS, ProbeDue())
-        turn.after(max(self._known.lag_max_ms // 2, 1), LagDue())
+        turn.after(max(self._state.lag_max_ms // 2, 1), LagDue())
         retention_ms = settings.int("log.retention.check.interval.ms")
         turn.after(min(retention_ms, FIRST_RETENTION_MS), RetentionDue())
         turn.after(settings.int("offsets.retention.check.interval.ms"), OffsetsDue())
@@ -162,27 +162,27 @@ class Upkeep:
 
     def seal(self, message: Seal, received: Received, turn: Turn) -> None:
         """Begin new segments, because a snapshot will be saved."""
-        if self._known.is_closing:
+        if self._state.is_closing:
             return
-        for replica in self._known.replicas.values():
+        for replica in self._state.replicas.values():
             if not replica.offline and replica.log.chain.active.size >= message.size:
                 replica.log.roll(turn)
-                self._parts.unsettled.mark_dirty(replica)
+                self._context.pending_work.mark_dirty(replica)
         turn.send(received.source, Sealed(message.number))
 
-    def _look_for_laggards(self, event: LagDue, turn: Turn) -> None:
-        turn.after(max(self._known.lag_max_ms // 2, 1), LagDue())
-        self._roles.look_for_laggards(turn)
+    def _shrink_isrs(self, event: LagDue, turn: Turn) -> None:
+        turn.after(max(self._state.lag_max_ms // 2, 1), LagDue())
+        self._roles.shrink_isrs(turn)
 
     def _probe(self, event: ProbeDue, turn: Turn) -> None:
         turn.at_next(PROBE_INTERVAL_MS, ProbeDue())
         self._outgoing.probe(turn.now_ms)
         self._incoming.acknowledge_idle_streams(turn)
-        self._parts.producer_ids.look(turn)
-        self._parts.transactions.ended.sum_up(turn)
+        self._context.producer_ids.look(turn)
+        self._context.transactions.ended.sum_up(turn)
         self._channel.report_failures(turn, self._roles.is_counted_on)
         if not self._is_flush_armed and any(
-            replica.log.config.flush_ms < LONG_MAX for replica in self._known.replicas.values()
+            replica.log.config.flush_ms < LONG_MAX for replica in self._state.replicas.values()
         ):
             self._is_flush_armed = True
             turn.after(1, FlushDue())
@@ -192,7 +192,7 @@ class Upkeep:
         runs only when a topic has this setting."""
         timed = [
             replica
-            for replica in self._known.replicas.values()
+            for replica in self._state.replicas.values()
             if not replica.offline and replica.log.config.flush_ms < LONG_MAX
         ]
         for replica in timed:
@@ -204,44 +204,46 @@ class Upkeep:
             turn.after(min(max(shortest // 2, 10), 1000), FlushDue())
 
     def clean_up(self, message: CleanUp, received: Received, turn: Turn) -> None:
-        if self._known.is_closing:
+        if self._state.is_closing:
             return
         from kcluster.core.broker.cleanup import clean_up  # noqa: PLC0415 - rarely needed
 
-        answer = clean_up(message, self._known, self.compactions, self._retain_some, turn)
+        answer = clean_up(message, self._state, self.compactions, self._retain_some, turn)
         turn.send(received.source, answer)
 
     def clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
         """Do at once what is due at the new time, and then answer. The supervisor repeats its
         message until it has the answer."""
-        if self._known.is_closing or turn.clock.ahead_ms < message.ahead_ms:
+        if self._state.is_closing or turn.clock.ahead_ms < message.ahead_ms:
             return
         if self._due is None or self._due.message != message:
-            from kcluster.core.broker.due_work import DueWork  # noqa: PLC0415 - rarely needed
+            from kcluster.core.broker.due_work import ClockJump  # noqa: PLC0415 - rarely needed
 
-            work = DueWork(self._parts, self.compactions, self._retain_some, self._expire_producers)
-            self._due = DueWorkGoesOn(message, work)
-            self._go_on(self._due, turn)
+            work = ClockJump(
+                self._context, self.compactions, self._retain_some, self._expire_producers
+            )
+            self._due = ClockJumpDue(message, work)
+            self._continue_clock_jump(self._due, turn)
         elif self._due.is_done:
-            self._go_on(self._due, turn)
+            self._continue_clock_jump(self._due, turn)
 
-    def _go_on(self, event: DueWorkGoesOn, turn: Turn) -> None:
+    def _continue_clock_jump(self, event: ClockJumpDue, turn: Turn) -> None:
         if event is not self._due:
             return  # the clock was moved again
-        event.is_done = event.work.go_on(turn)
+        event.is_done = event.work.run_steps(turn)
         if event.is_done:
             turn.send(SUPERVISOR, ClockMoved(event.message.number, turn.clock.ahead_ms))
         else:
-            turn.after(DUE_WORK_PAUSE_MS, event)
+            turn.after(CLOCK_JUMP_PAUSE_MS, event)
 
     def _retain(self, event: RetentionDue, turn: Turn) -> None:
-        known = self._known
+        state = self._state
         if not self._has_checked_producers:
             # Kafka also drops expired producers when it loads a log. Without this, a cluster that
             # never runs for a whole interval would keep them for ever.
             self._expire_producers(turn)
-        rest = self._retain_some(event.rest or list(known.replicas), turn)
-        interval_ms = known.settings.int("log.retention.check.interval.ms")
+        rest = self._retain_some(event.rest or list(state.replicas), turn)
+        interval_ms = state.settings.int("log.retention.check.interval.ms")
         _repeat(turn, RetentionDue(rest), interval_ms, has_more=bool(rest))
 
     def _retain_some(self, logs: list[TopicPartition], turn: Turn) -> list[TopicPartition]:
@@ -251,65 +253,65 @@ class Upkeep:
         (`Replica.update_watermarks`). In Kafka each replica decides for itself. When its segments
         have other boundaries than the leader's, it may delete records that the leader still has,
         and consumers miss them when they read from it or when it becomes the leader."""
-        known = self._known
+        state = self._state
         # Without metadata the topics' settings are unknown, and the defaults could delete records
         # that a topic has to keep.
-        rest = list(logs) if known.has_image else []
+        rest = list(logs) if state.has_image else []
         trimmed = 0
         while rest and trimmed < TRIMMED_LOGS_MAX:
-            replica = known.replicas.get(rest.pop())
+            replica = state.replicas.get(rest.pop())
             if replica is not None and not replica.offline:
                 decides = replica.leader is not None
                 try:
                     trimmed += bool(replica.log.apply_retention(turn, decides=decides))
                 except CorruptLogError as error:
-                    self._parts.unsettled.damaged(replica, error)
+                    self._context.pending_work.damaged(replica, error)
                     continue
-                self._parts.unsettled.mark_dirty(replica)
+                self._context.pending_work.mark_dirty(replica)
         return rest
 
     def _check_producers(self, event: ProducersDue, turn: Turn) -> None:
-        turn.after(self._known.settings.int(PRODUCERS_INTERVAL), ProducersDue())
+        turn.after(self._state.settings.int(PRODUCERS_INTERVAL), ProducersDue())
         self._expire_producers(turn)
 
     def _expire_producers(self, turn: Turn) -> None:
         # The metadata may have a longer `producer.id.expiration.ms` than the default.
-        if self._known.has_image:
+        if self._state.has_image:
             self._has_checked_producers = True
-            for replica in self._known.replicas.values():
+            for replica in self._state.replicas.values():
                 if not replica.offline:
                     replica.log.expire_producers(turn)
 
     def _expire_offsets(self, event: OffsetsDue, turn: Turn) -> None:
-        has_more = self._parts.groups.expire(turn)
-        if self._parts.used_shares is not None:
-            self._parts.used_shares.states.forget_deleted_topics(turn)
-        interval_ms = self._known.settings.int("offsets.retention.check.interval.ms")
+        has_more = self._context.groups.expire(turn)
+        if self._context.used_shares is not None:
+            self._context.used_shares.states.forget_deleted_topics(turn)
+        interval_ms = self._state.settings.int("offsets.retention.check.interval.ms")
         _repeat(turn, OffsetsDue(), interval_ms, has_more=has_more)
 
     def _abort_overdue(self, event: OverdueTransactionsDue, turn: Turn) -> None:
-        has_more = self._parts.transactions.abort_overdue(turn)
-        interval_ms = self._known.settings.int(ABORT_INTERVAL)
+        has_more = self._context.transactions.abort_overdue(turn)
+        interval_ms = self._state.settings.int(ABORT_INTERVAL)
         _repeat(turn, OverdueTransactionsDue(), interval_ms, has_more=has_more)
 
     def _expire_transactional_ids(self, event: TransactionalIdsDue, turn: Turn) -> None:
-        has_more = self._parts.transactions.expire(turn)
-        interval_ms = self._known.settings.int(REMOVE_INTERVAL)
+        has_more = self._context.transactions.expire(turn)
+        interval_ms = self._state.settings.int(REMOVE_INTERVAL)
         _repeat(turn, TransactionalIdsDue(), interval_ms, has_more=has_more)
 
     def _checkpoint_marks(self, event: MarksDue, turn: Turn) -> None:
         turn.after(self._checkpoint_ms(MARKS_INTERVAL), MarksDue())
-        self._checkpoints.write_high_watermarks(turn, self._known.replicas.values())
+        self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
         self._replica_set.mend_indexes(turn)
 
     def _checkpoint_recovery_points(self, event: RecoveryPointsDue, turn: Turn) -> None:
         turn.after(self._checkpoint_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
-        self._checkpoints.write_recovery_points(turn, self._known.replicas.values())
+        self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
 
     def _checkpoint_ms(self, setting: str) -> int:
         """The interval of this setting. With 0 or less, Kafka writes the checkpoint only once
         (`KafkaScheduler.schedule`). Here the default is used, so that a recovery stays short."""
-        interval_ms = self._known.settings.int(setting)
+        interval_ms = self._state.settings.int(setting)
         return interval_ms if interval_ms > 0 else Settings().int(setting)
 
 

@@ -27,7 +27,7 @@ from kcluster.wire.messages.add_partitions_to_txn import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.transactions import Transactions
     from kcluster.core.coordinators.transactions.transaction import Producer
     from kcluster.core.log.unfinished_transactions import Guard
@@ -52,20 +52,22 @@ UNCERTAIN = frozenset(
 
 
 class Verification:
-    def __init__(self, known: Known, transactions: Transactions, bus_requests: BusRequests) -> None:
-        self._known = known
+    def __init__(
+        self, state: BrokerState, transactions: Transactions, bus_requests: BusRequests
+    ) -> None:
+        self._state = state
         self._transactions = transactions
         self._bus_requests = bus_requests
 
     def is_needed(self, tp: TopicPartition, producer: Producer, *, adds: bool) -> bool:
         """Whether the coordinator must be asked before the producer's next batch is appended here.
         For `adds`, see `verify`."""
-        replica = self._known.replicas.get(tp)
+        replica = self._state.replicas.get(tp)
         return (
             replica is not None
             and replica.leader is not None
             and not replica.log.producers.has_transaction(*producer)
-            and (adds or self._known.settings.bool("transaction.partition.verification.enable"))
+            and (adds or self._state.settings.bool("transaction.partition.verification.enable"))
         )
 
     def verify(
@@ -90,7 +92,7 @@ class Verification:
         # this epoch belongs to the transaction before.
         end_epoch = producer.epoch + adds
         guards = {
-            tp: self._known.replicas[tp].log.producers.transactions.guard(
+            tp: self._state.replicas[tp].log.producers.transactions.guard(
                 producer.id, producer.epoch, end_epoch
             )
             for tp in partitions
@@ -121,7 +123,7 @@ class Verification:
     def _coordinator_of(self, id: str) -> int:
         partition = self._transactions.partition_of(id)
         if partition is not None:
-            state = self._known.image.partition(TopicPartition(self._transactions.name, partition))
+            state = self._state.image.partition(TopicPartition(self._transactions.name, partition))
             if state is not None and state.leader != NO_LEADER:
                 return state.leader
         raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
@@ -130,7 +132,7 @@ class Verification:
         self, tp: TopicPartition, producer_id: int, guard: Guard, error: ErrorCode
     ) -> ErrorCode:
         """The result for a partition, from the coordinator's answer and the guard."""
-        replica = self._known.replicas.get(tp)
+        replica = self._state.replicas.get(tp)
         guards = replica.log.producers.transactions.guards if replica is not None else {}
         stands = guards.get(producer_id) is guard
         if error and stands:

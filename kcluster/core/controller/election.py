@@ -48,7 +48,7 @@ class Rules(msgspec.Struct, frozen=True):
     allows_unclean: bool
     can_lead: Callable[[int], bool]
     """Whether a broker is running, is not shutting down, and its log is not offline."""
-    last_resort: Callable[[list[int]], int] = lambda _: NO_LEADER
+    recover_unclean: Callable[[list[int]], int] = lambda _: NO_LEADER
     """Chooses the leader when ISR and ELR are empty, or returns NO_LEADER. The argument has the
     replicas that were in them and have lost data."""
     elects: bool = True
@@ -56,7 +56,7 @@ class Rules(msgspec.Struct, frozen=True):
     replaced until then."""
 
 
-class Outcome(msgspec.Struct, frozen=True):
+class ElectionResult(msgspec.Struct, frozen=True):
     state: PartitionChanged
     elected_from: str
     """How the leader was chosen: isr, elr, unclean, lossy or preferred. "none" means that the
@@ -74,7 +74,7 @@ def next_state(
     resigned: int = NO_LEADER,
     preferred: int = NO_LEADER,
     assignment: Assignment | None = None,
-) -> Outcome | None:
+) -> ElectionResult | None:
     """The new state of a partition, or None when nothing changes.
 
     `untrusted` replicas have lost data, and leave ISR and ELR. The `resigned` replica stops leading
@@ -135,7 +135,7 @@ def next_state(
     if after == state:
         return None
     after = msgspec.structs.replace(after, partition_epoch=state.partition_epoch + 1)
-    return Outcome(after, elected_from, completed is not None)
+    return ElectionResult(after, elected_from, completed is not None)
 
 
 def _eligible(
@@ -179,7 +179,7 @@ def _elect(
             if id in assignment.replicas and rules.can_lead(id):
                 return id, "unclean"
     if not elr:
-        leader = rules.last_resort(last_known_elr)
+        leader = rules.recover_unclean(last_known_elr)
         if leader != NO_LEADER:
             assert rules.can_lead(leader), "the last resort must be able to lead"
             return leader, "lossy"

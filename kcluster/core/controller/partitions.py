@@ -27,7 +27,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from kcluster.config import Settings
 from kcluster.core.controller import last_resort
 from kcluster.core.controller.decision import Decision
-from kcluster.core.controller.election import Outcome, Rules, next_state
+from kcluster.core.controller.election import ElectionResult, Rules, next_state
 from kcluster.core.controller.reassignment import Assignment
 from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.records import PartitionChanged
@@ -162,8 +162,8 @@ class Partitions:
         if self.is_starting:
             return
         for topic, state in self._states():
-            is_meant = state.leader == NO_LEADER or state.is_reassigning
-            if is_meant and topic_id in (None, topic.id):
+            needs_election = state.leader == NO_LEADER or state.is_reassigning
+            if needs_election and topic_id in (None, topic.id):
                 self._step(decision, topic, state, state.isr, Cause.CANDIDATE_RETURNED)
 
     def move_away(self, decision: Decision, broker_id: int) -> None:
@@ -363,7 +363,7 @@ class Partitions:
             min_isr=min_isr,
             allows_unclean=is_unclean or self.allows_unclean(topic),
             can_lead=lambda broker_id: self.can_lead(broker_id, key),
-            last_resort=lambda distrusted: self._last_resort(topic, state, distrusted),
+            recover_unclean=lambda distrusted: self._recover_unclean(topic, state, distrusted),
             elects=not self.is_starting,
         )
 
@@ -404,7 +404,7 @@ class Partitions:
         self._offline.get(broker_id, set()).discard(key)
         self._reports.get(broker_id, {}).pop(key, None)
 
-    def _last_resort(
+    def _recover_unclean(
         self, topic: TopicImage, state: PartitionChanged, distrusted: Collection[int]
     ) -> int:
         """Choose a leader among replicas that have all lost data (see `last_resort.py`).
@@ -451,7 +451,11 @@ def _has_lost_all(state: PartitionChanged) -> bool:
 
 
 def _trace(
-    decision: Decision, topic: TopicImage, before: PartitionChanged, outcome: Outcome, cause: str
+    decision: Decision,
+    topic: TopicImage,
+    before: PartitionChanged,
+    outcome: ElectionResult,
+    cause: str,
 ) -> None:
     after = outcome.state
     _trace_reassignment(decision, topic, before, outcome)
@@ -479,7 +483,7 @@ def _trace(
 
 
 def _trace_reassignment(
-    decision: Decision, topic: TopicImage, before: PartitionChanged, outcome: Outcome
+    decision: Decision, topic: TopicImage, before: PartitionChanged, outcome: ElectionResult
 ) -> None:
     after = outcome.state
     place = topic.name, after.partition

@@ -48,7 +48,7 @@ class Loading:
         self._replaying: Iterator[tuple[bytes, bytes, int, int]] | None = None
         """The records that are still to be applied; None until the whole log is read."""
 
-    def go_on(self) -> bool:
+    def load_next_part(self) -> bool:
         """Read or apply the next part. Returns whether there is more.
 
         Raises CorruptLogError when the log is damaged, and RemoteProtocolError when it is intact,

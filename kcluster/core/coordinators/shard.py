@@ -160,7 +160,7 @@ class Shard(ABC):
         if self._started_ms < 0:
             self._started_ms = turn.now_ms
         try:
-            if self._loading.go_on():
+            if self._loading.load_next_part():
                 return True
         except RemoteProtocolError as error:
             self._fail(turn, str(error))

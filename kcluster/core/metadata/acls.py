@@ -54,7 +54,7 @@ class Client(msgspec.Struct, frozen=True):
     host: str
     """Its address, as Python writes it."""
 
-    def is_meant(self, acl: Acl) -> bool:
+    def is_named_by(self, acl: Acl) -> bool:
         """Kafka compares hosts as texts, with Java's notation of the address. Here Python's
         notation counts, too, and a deny counts in every notation."""
         if acl.principal not in (EVERYBODY, USER_PREFIX + self.user):
@@ -184,9 +184,9 @@ class Authorizer:
         if self.is_super_user(client.user):
             return Verdict(True, is_super_user=True)
         about = acls.about(resource, name)
-        meant = [acl for acl in about if client.is_meant(acl) and _covers(acl, operation)]
+        matching = [acl for acl in about if client.is_named_by(acl) and _covers(acl, operation)]
         for permission in (Permission.DENY, Permission.ALLOW):
-            for acl in meant:
+            for acl in matching:
                 if acl.permission == permission:
                     return Verdict(permission == Permission.ALLOW, acl)
         if not about:
@@ -202,16 +202,16 @@ class Authorizer:
         a prefix counts unless a deny has the same prefix or a shorter one."""
         if self.allows(acls, client, operation, resource, "hardcode"):
             return True
-        meant = [
+        matching = [
             acl
             for acl in acls
             if acl.resource == resource
-            and client.is_meant(acl)
+            and client.is_named_by(acl)
             and acl.operation in (operation, Operation.ALL)
         ]
-        denied = [acl for acl in meant if acl.permission == Permission.DENY]
+        denied = [acl for acl in matching if acl.permission == Permission.DENY]
         return any(
-            acl.permission == Permission.ALLOW and not _is_denied(acl, denied) for acl in meant
+            acl.permission == Permission.ALLOW and not _is_denied(acl, denied) for acl in matching
         )
 
 

@@ -23,7 +23,7 @@ class Accepted(msgspec.Struct, frozen=True):
     """The real time at which the client has to sign in again; None when it need not."""
 
 
-class Refused(msgspec.Struct, frozen=True):
+class Rejected(msgspec.Struct, frozen=True):
     """The client is not who it says."""
 
     why: str
@@ -38,14 +38,14 @@ class Refused(msgspec.Struct, frozen=True):
 class Check(Protocol):
     """What it takes to answer takes long."""
 
-    def run(self) -> Accepted | Refused:
+    def run(self) -> Accepted | Rejected:
         """Returns the answer. It may be called in any thread."""
 
 
-Answer = Challenge | Accepted | Refused | Check
+StepResult = Challenge | Accepted | Rejected | Check
 
 
 class Exchange(Protocol):
     """One attempt to sign in."""
 
-    def answer(self, token: bytes) -> Answer: ...
+    def answer(self, token: bytes) -> StepResult: ...

@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.core.signin.exchange import Accepted, Challenge, Refused
+from kcluster.core.signin.exchange import Accepted, Challenge, Rejected
 from kcluster.core.signin.keys import InvalidToken
 from kcluster.core.signin.tokens import TokenRules, read_token
 
@@ -32,26 +32,26 @@ class OauthExchange:
         """`now_ms`: the real time."""
         self._rules = rules
         self._now_ms = now_ms
-        self._refused: Refused | None = None
+        self._refused: Rejected | None = None
         """Why the token was refused. The client does not know yet that it has failed."""
 
-    def answer(self, message: bytes) -> Accepted | Challenge | Refused:
+    def answer(self, message: bytes) -> Accepted | Challenge | Rejected:
         if self._refused is not None:
             return self._refused
         found = _FIRST.fullmatch(message.decode("utf-8", "replace"))
         if found is None:
-            return Refused("the first message is not one of OAUTHBEARER, in ASCII")
+            return Rejected("the first message is not one of OAUTHBEARER, in ASCII")
         pairs = found["pairs"].split("\x01")
         values = [pair.removeprefix("auth=") for pair in pairs if pair.startswith("auth=")]
         bearer = _BEARER.fullmatch(values[0]) if len(values) == 1 else None
         if bearer is None:
-            return Refused("the first message has no token")
+            return Rejected("the first message has no token")
         try:
             user, ends_ms = read_token(bearer["token"], self._rules, self._now_ms)
         except InvalidToken as error:
-            self._refused = Refused(str(error), text=INVALID.decode())
+            self._refused = Rejected(str(error), text=INVALID.decode())
             return Challenge(INVALID)
         authorized = (found["authorized"] or "").replace("=2C", ",").replace("=3D", "=")
         if authorized not in ("", user):
-            return Refused("the authorization id names another user", user)
+            return Rejected("the authorization id names another user", user)
         return Accepted(user, ends_ms=ends_ms)

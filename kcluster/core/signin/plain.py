@@ -15,7 +15,7 @@ from typing import Final
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.refusals import NAME_CHARACTERS
-from kcluster.core.signin.exchange import Accepted, Refused
+from kcluster.core.signin.exchange import Accepted, Rejected
 from kcluster.core.signin.scram import HASHES, credential_of, pretended
 
 INVALID: Final = "Authentication failed: Invalid username or password"
@@ -44,15 +44,15 @@ class PasswordCheck:
         self._is_known = is_known
         """Whether there is such a user. The check takes the same time when there is none."""
 
-    def run(self) -> Accepted | Refused:
+    def run(self) -> Accepted | Rejected:
         salt, iterations = self._credential.salt, self._credential.iterations
         salted = hashlib.pbkdf2_hmac(HASHES[self._mechanism], self._key, salt, iterations)
         given = credential_of(salted, salt, iterations, self._mechanism)
         is_right = hmac.compare_digest(given.stored_key, self._credential.stored_key)
         if not self._is_known:
-            return Refused("there is no such user", self._user, INVALID)
+            return Rejected("there is no such user", self._user, INVALID)
         if not is_right:
-            return Refused("the password is wrong", self._user, INVALID)
+            return Rejected("the password is wrong", self._user, INVALID)
         return Accepted(self._user)
 
 
@@ -66,15 +66,15 @@ class PlainExchange:
         self._credentials = credentials
         self._secret = secret
 
-    def answer(self, token: bytes) -> PasswordCheck | Refused:
+    def answer(self, token: bytes) -> PasswordCheck | Rejected:
         try:
             authorized, user, password = token.decode().split("\0")
         except ValueError:  # also of the decoder
-            return Refused("the token does not have a name and a password")
+            return Rejected("the token does not have a name and a password")
         if not user or not password:
-            return Refused("the name or the password is empty", user)
+            return Rejected("the name or the password is empty", user)
         if authorized not in ("", user):
-            return Refused("the authorization id names another user", user)
+            return Rejected("the authorization id names another user", user)
         known = self._credentials.get(user)
         if known is None:
             mechanism = ScramMechanism.SHA_256

@@ -24,7 +24,7 @@ from typing import Final
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.refusals import NAME_CHARACTERS
-from kcluster.core.signin.exchange import Accepted, Answer, Challenge, Refused
+from kcluster.core.signin.exchange import Accepted, Challenge, Rejected, StepResult
 
 ITERATIONS: Final = 4096
 """How often a new password is hashed, as by Kafka's tools."""
@@ -96,28 +96,28 @@ class ScramExchange:
         self._signatures: list[hmac.HMAC] = []
         """The signatures of the client and of the broker, up to the end of the first messages."""
 
-    def answer(self, token: bytes) -> Answer:
+    def answer(self, token: bytes) -> StepResult:
         try:
             text = token.decode()
         except UnicodeDecodeError:
-            return Refused("the token is not text", self._user)
+            return Rejected("the token is not text", self._user)
         if self._credential is None:
             return self._begin(text)
         return self._end(text, self._credential)
 
-    def _begin(self, text: str) -> Answer:
+    def _begin(self, text: str) -> StepResult:
         found = _FIRST.fullmatch(text)
         user = None if found is None else _name(found["user"])
         if found is None or user is None:
-            return Refused("the first message is not one of SCRAM without channel binding")
+            return Rejected("the first message is not one of SCRAM without channel binding")
         if not user.isascii():
-            return Refused("Kafka's SCRAM accepts only user names in ASCII", user)
+            return Rejected("Kafka's SCRAM accepts only user names in ASCII", user)
         if not text.isascii() or "\0" in text:
-            return Refused("the first message has a character that Kafka does not accept", user)
+            return Rejected("the first message has a character that Kafka does not accept", user)
         if found["authorized"] and _name(found["authorized"]) != user:
-            return Refused("the authorization id names another user", user)
+            return Rejected("the authorization id names another user", user)
         if ",tokenauth=true" in found["extensions"].lower():
-            return Refused("delegation tokens are not supported", user)
+            return Rejected("delegation tokens are not supported", user)
         credential = self._credentials.get(user, {}).get(self._mechanism)
         self._is_known = credential is not None
         self._user = user if self._is_known else user[:NAME_CHARACTERS]
@@ -134,12 +134,12 @@ class ScramExchange:
         ]
         return Challenge(reply.encode())
 
-    def _end(self, text: str, credential: ScramCredential) -> Answer:
+    def _end(self, text: str, credential: ScramCredential) -> StepResult:
         found = _LAST.fullmatch(text)
         if found is None:
-            return Refused("the last message is not one of SCRAM", self._user)
+            return Rejected("the last message is not one of SCRAM", self._user)
         if hashlib.sha256(found["nonce"].encode()).digest() != self._nonces_hash:
-            return Refused("the nonce is not that of this exchange", self._user)
+            return Rejected("the nonce is not that of this exchange", self._user)
         try:
             proof = base64.b64decode(found["proof"], validate=True)
         except (binascii.Error, ValueError):
@@ -153,9 +153,9 @@ class ScramExchange:
             hashlib.new(name, client_key).digest(), credential.stored_key
         )
         if not self._is_known:
-            return Refused("there is no such user", self._user)
+            return Rejected("there is no such user", self._user)
         if not is_right or len(proof) != len(signature):
-            return Refused("the password is wrong", self._user)
+            return Rejected("the password is wrong", self._user)
         return Accepted(self._user, b"v=" + base64.b64encode(own_signature))
 
 

@@ -26,7 +26,7 @@ def check_agreement(
     monkeypatch.setattr(module, "serve", counted)
     short = outcome()
     assert served >= least
-    monkeypatch.setattr(module, "FORMS_MAX", 0)
+    monkeypatch.setattr(module, "TEMPLATES_MAX", 0)
     served = 0
     assert outcome() == short
     assert not served

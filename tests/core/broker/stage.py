@@ -80,7 +80,7 @@ class Member:
             Random(id),
             restart,
         )
-        self.core.known.security = stage.security
+        self.core.state.security = stage.security
 
     # The interface `World`
 

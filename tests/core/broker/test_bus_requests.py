@@ -20,7 +20,7 @@ def send(stage: Stage, request: Message, told: list[Any], *, to: int = 2) -> Non
     """Have broker 1 send a request. `told` gets its result."""
     one = stage[1]
     one.turn.now_ms, one.turn.wall_ms = one.clock()
-    one.core.parts.bus_requests.send(
+    one.core.context.bus_requests.send(
         one.turn, to, request, lambda _, response: told.append(response)
     )
     one.run()
@@ -125,6 +125,6 @@ def test_a_broker_that_stood_still_does_not_serve_what_arrived_meanwhile() -> No
     [heartbeat] = stage[2].heard(bus.Heartbeat)[-1:]
     reply = bus.HeartbeatReply(heartbeat.broker_epoch, heartbeat.nonce, is_fenced=False)
     stage[2].hears(COORDINATOR, reply)
-    assert stage[2].core.known.may_serve
+    assert stage[2].core.state.may_serve
     stage.deliver()
     assert told == []

@@ -240,7 +240,7 @@ def poison(groups: Groups, batch: bytearray) -> None:
     turn = groups.stage[1].turn
     turn.now_ms, turn.wall_ms = groups.stage[1].clock()
     replica.log.append_own(turn, batch, replica.leader.leader_epoch)
-    core.unsettled.mark_dirty(replica)
+    core.pending_work.mark_dirty(replica)
     groups.stage[1].run()
     groups.settle()
 

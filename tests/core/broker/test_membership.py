@@ -194,16 +194,16 @@ def test_a_delayed_answer_waits_for_new_metadata_or_its_time_limit() -> None:
     stage.create([2, 1])
     stage.kill(2)
     core = stage[1].core
-    assert core.members.has_dead()
-    assert core.members.is_dead(2)
+    assert core.peers.has_dead()
+    assert core.peers.is_dead(2)
     told: list[str] = []
     is_over = lambda: core.image.partition(TP).leader == 1  # noqa: E731
-    core.parts.delayed_answers.add(stage[1].turn, 50, is_over, lambda turn: told.append("first"))
+    core.context.delayed_answers.add(stage[1].turn, 50, is_over, lambda turn: told.append("first"))
     stage[1].run()
     assert told == []
     stage.change(leader=1, isr=[1])
     assert told == ["first"]
-    core.parts.delayed_answers.add(
+    core.context.delayed_answers.add(
         stage[1].turn, 50, lambda: False, lambda turn: told.append("second")
     )
     stage[1].run()

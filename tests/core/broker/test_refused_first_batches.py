@@ -66,7 +66,7 @@ def test_an_old_refusal_has_no_effect() -> None:
     stage.create([1])
     stage.now_ms += PIPELINE_MS
     assert send(stage[1], 1) == TAKEN
-    assert not stage[1].core.parts.refused_first_batches.refused
+    assert not stage[1].core.context.refused_first_batches.refused
 
 
 @pytest.mark.parametrize("version", [9, 13])

@@ -107,7 +107,7 @@ def outcome(seed: int) -> tuple[Any, ...]:
             leader.hangs_up(random.randint(1, 3))
     stage.wait(100)
     answers = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
-    return answers, leader.closed, leader.core.parts.traffic.total()
+    return answers, leader.closed, leader.core.context.traffic.total()
 
 
 @pytest.mark.parametrize("seed", quick_first(range(40), 12))
@@ -124,7 +124,7 @@ def test_requests_with_long_names_are_not_remembered() -> None:
         parts = request_frame(fetch(0, max_wait_ms=0), 12, 1, name)
         stage[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
         stage[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
-    assert len(stage[1].core.connections.by_number[1].fetches) == 1
+    assert len(stage[1].core.connections.by_number[1].fetch_templates) == 1
 
 
 def test_a_session_that_does_not_exist_is_refused_again_and_again() -> None:

@@ -58,7 +58,7 @@ def stage_of(*mechanisms: str, secret: str = "secret", **settings: str) -> Guard
     """A broker with sign-in, and the users alice and bob. Their passwords are their names."""
     stage = GuardedStage(**settings)
     for member in stage.members.values():
-        member.core.known.security = Security(mechanisms=mechanisms or (SHA_256, SHA_512))
+        member.core.state.security = Security(mechanisms=mechanisms or (SHA_256, SHA_512))
         member.core.require_sign_in(Random(1), stage.slow_work.append, lambda: KEYS, secret)
     stage.create([1])
     stage.dictate(*USERS)
@@ -288,7 +288,7 @@ def test_repeated_requests_end_with_the_session_too() -> None:
     sign_in(member)
     for _ in range(3):
         member.asks(produce(b"value"), 9)
-    assert member.core.connections.by_number[1].forms, "the short way is open"
+    assert member.core.connections.by_number[1].produce_templates, "the short way is open"
     stage.wait(5001)
     member.asks(produce(b"value"), 9)
     assert (member.closed, len(member.records())) == ([1], 3)

@@ -346,7 +346,7 @@ def test_the_requests_of_a_producer_keep_their_order() -> None:
     stage.wait(5)
     added, aborted = stage[1].answers()
     assert (errors(added), aborted.error_code) == ([0], 0)
-    assert not stage[1].core.parts.transactional_requests.by_id
+    assert not stage[1].core.context.transactional_requests.by_id
 
 
 def test_a_request_that_waits_for_too_long_lets_the_next_ones_wait() -> None:
@@ -363,7 +363,7 @@ def test_a_request_that_waits_for_too_long_lets_the_next_ones_wait() -> None:
     assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
     stage.wait(BUSY_MS // 2)
     assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
-    assert not stage[1].core.parts.transactional_requests.by_id
+    assert not stage[1].core.context.transactional_requests.by_id
 
 
 def test_a_former_coordinator_does_not_confirm_a_transaction_of_its_successor() -> None:

@@ -8,7 +8,7 @@ from random import Random
 from kcluster.config import LogConfig
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.cleaning import clean
-from kcluster.core.log.compaction.job import Job, Outcome
+from kcluster.core.log.compaction.job import CompactionResult, Job
 from kcluster.core.log.compaction.swap import Stage, Swap
 from kcluster.core.turn import DiskOperation
 from kcluster.sim.disk import SimDisk
@@ -54,14 +54,14 @@ class FragileDisk(SimDisk):
         return super().perform(operation)
 
 
-def clean_now(job: Job, disk: SimDisk) -> Outcome:
+def clean_now(job: Job, disk: SimDisk) -> CompactionResult:
     """Do the work of the compactor's process."""
     work = clean(job, disk)
     try:
         while True:
             assert disk.perform(next(work)) == 0
     except StopIteration as end:
-        outcome: Outcome = end.value
+        outcome: CompactionResult = end.value
         return outcome
 
 
@@ -70,7 +70,7 @@ def compact(
     *,
     map_bytes: int = MAP_BYTES,
     between: Callable[[], None] = lambda: None,
-) -> Outcome | None:
+) -> CompactionResult | None:
     """Compact the log once. Returns None when there is nothing to do. `between` is called while the
     compactor works, and while the swap waits for its sync."""
     log = bench.log

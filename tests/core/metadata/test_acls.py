@@ -207,6 +207,6 @@ def test_a_deny_applies_in_every_notation_of_an_address(
     address: str, host: str, is_allowed: bool
 ) -> None:
     client = Client("alice", address)
-    assert client.is_meant(acl(host=host)) == is_allowed
-    assert client.is_meant(acl(host=host, denies=True))
-    assert not Client("alice", "::2").is_meant(acl(host=host, denies=True))
+    assert client.is_named_by(acl(host=host)) == is_allowed
+    assert client.is_named_by(acl(host=host, denies=True))
+    assert not Client("alice", "::2").is_named_by(acl(host=host, denies=True))

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.signin.exchange import Accepted, Refused
+from kcluster.core.signin.exchange import Accepted, Rejected
 from kcluster.core.signin.keys import read_keys
 from kcluster.core.signin.oauth import OauthExchange
 from kcluster.core.signin.plain import PasswordCheck, PlainExchange
@@ -41,7 +41,7 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
         for message in messages:
             answer = exchange.answer(message)
             assert not isinstance(answer, Accepted)
-            if isinstance(answer, Refused | PasswordCheck):
+            if isinstance(answer, Rejected | PasswordCheck):
                 break
 
 

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.signin.exchange import Accepted, Answer, Challenge, Refused
+from kcluster.core.signin.exchange import Accepted, Challenge, Rejected, StepResult
 from kcluster.core.signin.plain import PasswordCheck, PlainExchange
 from kcluster.core.signin.scram import ScramExchange, credential_of, salted_password
 from tests.core.signin import first_messages
@@ -32,7 +32,7 @@ def exchange(nonce: bytes = b"nonce", mechanism: ScramMechanism = SHA_256) -> Sc
     return ScramExchange(mechanism, USERS, "secret", nonce)
 
 
-def signed_in(client: ScramClient, mechanism: ScramMechanism = SHA_256) -> Answer:
+def signed_in(client: ScramClient, mechanism: ScramMechanism = SHA_256) -> StepResult:
     broker = exchange(mechanism=mechanism)
     challenge = broker.answer(client.first())
     assert isinstance(challenge, Challenge)
@@ -63,8 +63,8 @@ def test_a_client_with_the_password_signs_in_and_can_trust_the_broker(
 
 
 def test_a_wrong_password_and_an_unknown_user_look_the_same_until_the_end() -> None:
-    assert signed_in(ScramClient("user", "eraser")) == Refused("the password is wrong", "user")
-    assert signed_in(ScramClient("nobody", "")) == Refused("there is no such user", "nobody")
+    assert signed_in(ScramClient("user", "eraser")) == Rejected("the password is wrong", "user")
+    assert signed_in(ScramClient("nobody", "")) == Rejected("there is no such user", "nobody")
     challenges = [
         exchange().answer(ScramClient(user, "").first()) for user in ("nobody", "nobody", "user")
     ]
@@ -79,7 +79,7 @@ def test_the_final_nonce_must_be_that_of_the_exchange() -> None:
     assert isinstance(challenge, Challenge)
     nonce = challenge.token.decode().split(",")[0].removeprefix("r=")
     last = client.last(challenge.token, nonce=f"x{nonce}")
-    assert isinstance(broker.answer(last), Refused)
+    assert isinstance(broker.answer(last), Rejected)
 
 
 def test_secrets_are_compared_in_constant_time(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -102,7 +102,7 @@ def test_an_authorization_id_may_only_name_the_user_itself() -> None:
     """CVE-2017-12610."""
     client = ScramClient("user", "pencil")
     assert isinstance(exchange().answer(client.first("n,a=user,")), Challenge)
-    assert isinstance(exchange().answer(client.first("n,a=admin,")), Refused)
+    assert isinstance(exchange().answer(client.first("n,a=admin,")), Rejected)
 
 
 def test_names_may_have_the_characters_that_part_the_fields() -> None:
@@ -125,7 +125,7 @@ def test_names_may_have_the_characters_that_part_the_fields() -> None:
     ],
 )  # fmt: skip
 def test_other_first_messages_are_refused(token: bytes) -> None:
-    assert isinstance(exchange().answer(token), Refused)
+    assert isinstance(exchange().answer(token), Rejected)
 
 
 @pytest.mark.parametrize("proof", ["", "AAAA", "####", "A" * 60_000])
@@ -134,7 +134,7 @@ def test_other_last_messages_are_refused(proof: str) -> None:
     challenge = broker.answer(ScramClient("user", "pencil").first())
     assert isinstance(challenge, Challenge)
     nonce = challenge.token.decode().split(",")[0]
-    assert isinstance(broker.answer(f"c=biws,{nonce},p={proof}".encode()), Refused)
+    assert isinstance(broker.answer(f"c=biws,{nonce},p={proof}".encode()), Rejected)
 
 
 def test_the_keys_of_a_user_are_not_printed() -> None:
@@ -167,4 +167,4 @@ def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
     answers = {text: exchange().answer(text.encode()) for text in cases}
     assert {text: isinstance(answer, Challenge) for text, answer in answers.items()} == cases
     why = "Kafka's SCRAM accepts only user names in ASCII"
-    assert answers["n,,n=jörg,r=x"] == Refused(why, "jörg")
+    assert answers["n,,n=jörg,r=x"] == Rejected(why, "jörg")

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.core.signin.exchange import Accepted, Challenge, Refused
+from kcluster.core.signin.exchange import Accepted, Challenge, Rejected
 from kcluster.core.signin.keys import InvalidToken, read_keys
 from kcluster.core.signin.oauth import INVALID, OauthExchange
 from kcluster.core.signin.tokens import TokenRules, read_token
@@ -101,20 +101,20 @@ def test_a_client_signs_in_with_a_token() -> None:
     accepted = Accepted("alice", ends_ms=NOW_MS + 60_000)
     assert exchange().answer(first(token)) == accepted
     assert exchange().answer(first(token, "n,a=alice,")) == accepted
-    assert isinstance(exchange().answer(first(token, "n,a=bob,")), Refused)
+    assert isinstance(exchange().answer(first(token, "n,a=bob,")), Rejected)
 
 
 def test_a_client_learns_of_a_bad_token_before_the_error() -> None:
     broker = exchange()
     assert broker.answer(first(UNSIGNED)) == Challenge(INVALID)
     answer = broker.answer(b"\x01")
-    assert isinstance(answer, Refused)
+    assert isinstance(answer, Rejected)
     assert answer.why.startswith("it is not signed")
 
 
 @pytest.mark.parametrize("message", [b"", b"\x01", b"n,,", b"n,,\x01auth=Basic x\x01\x01", b"\xff"])
 def test_other_messages_are_refused(message: bytes) -> None:
-    assert isinstance(exchange().answer(message), Refused)
+    assert isinstance(exchange().answer(message), Rejected)
 
 
 def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:

@@ -23,11 +23,11 @@ from kcluster.wire.apis import APIS
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
     from kcluster.wire.message import Message
 
-Handler = Callable[["Parts", "Call", Any, "Turn"], "Message | None"]
+Handler = Callable[["BrokerContext", "Call", Any, "Turn"], "Message | None"]
 
 _found: dict[int, Handler] = {}
 
@@ -41,6 +41,6 @@ def handler_of(api_key: int) -> Handler:
     return handler
 
 
-def forward_to_controller(broker: Parts, call: Call, request: Message, turn: Turn) -> None:
+def forward_to_controller(broker: BrokerContext, call: Call, request: Message, turn: Turn) -> None:
     """The handler of each API whose requests only the controller decides."""
     forward(broker.forwards, call, request, turn)

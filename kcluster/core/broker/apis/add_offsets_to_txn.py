@@ -24,7 +24,7 @@ from kcluster.wire.messages.add_offsets_to_txn import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.turn import Turn
 
@@ -33,7 +33,7 @@ FENCED_VERSION = 2
 
 
 def handle(
-    broker: Parts, call: Call, request: AddOffsetsToTxnRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: AddOffsetsToTxnRequest, turn: Turn
 ) -> AddOffsetsToTxnResponse | None:
     id, group_id = request.transactional_id, request.group_id
     if not id:

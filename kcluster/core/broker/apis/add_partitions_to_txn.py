@@ -33,7 +33,7 @@ from kcluster.wire.messages.add_partitions_to_txn import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.turn import Turn
 
@@ -47,7 +47,7 @@ ErrorOf = Callable[[TopicPartition], ErrorCode]
 
 
 def handle(
-    broker: Parts, call: Call, request: AddPartitionsToTxnRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: AddPartitionsToTxnRequest, turn: Turn
 ) -> AddPartitionsToTxnResponse | None:
     if call.header.api_version >= BROKER_VERSION:
         combined = CombinedAnswer[AddPartitionsToTxnResult](
@@ -77,7 +77,7 @@ def handle(
 
 
 def _serve(
-    broker: Parts,
+    broker: BrokerContext,
     call: Call,
     asked: AddPartitionsToTxnTransaction,
     turn: Turn,
@@ -102,12 +102,12 @@ def _serve(
     if refused:
         respond(turn, lambda tp: refused.get(tp, ErrorCode.OPERATION_NOT_ATTEMPTED))
         return
-    known: Set[TopicPartition] = partitions
+    added: Set[TopicPartition] = partitions
 
     def act(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
-        nonlocal known
+        nonlocal added
         if asked.verify_only:
-            known = shard.partitions_of(id, producer)
+            added = shard.partitions_of(id, producer)
             waiting.done(later, ErrorCode.NONE)
         else:
             version = 0 if is_from_client else EPOCH_FOR_EACH
@@ -119,15 +119,15 @@ def _serve(
             if call.header.api_version > BROKER_VERSION
             else ErrorCode.INVALID_TXN_STATE
         )
-        respond(later, lambda tp: error or (ErrorCode.NONE if tp in known else missing))
+        respond(later, lambda tp: error or (ErrorCode.NONE if tp in added else missing))
 
     broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, done)
 
 
-def _refusal(broker: Parts, tp: TopicPartition, is_from_client: bool) -> ErrorCode:
+def _refusal(broker: BrokerContext, tp: TopicPartition, is_from_client: bool) -> ErrorCode:
     if is_from_client and tp.topic in INTERNAL_TOPICS:
         return ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    if broker.known.image.partition(tp) is None:
+    if broker.state.image.partition(tp) is None:
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     return ErrorCode.NONE
 

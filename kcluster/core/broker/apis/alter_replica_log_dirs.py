@@ -26,14 +26,14 @@ from kcluster.wire.messages.alter_replica_log_dirs import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: AlterReplicaLogDirsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: AlterReplicaLogDirsRequest, turn: Turn
 ) -> AlterReplicaLogDirsResponse:
-    log_dir = broker.known.files.volume().path
+    log_dir = broker.state.files.volume().path
     results: dict[str, AlterReplicaLogDirTopicResult] = {}
     for wanted in request.dirs:
         is_here = wanted.path == log_dir
@@ -53,10 +53,10 @@ def handle(
     return AlterReplicaLogDirsResponse(results=list(results.values()))
 
 
-def _error(broker: Parts, tp: TopicPartition) -> ErrorCode:
-    replica = broker.known.replicas.get(tp)
+def _error(broker: BrokerContext, tp: TopicPartition) -> ErrorCode:
+    replica = broker.state.replicas.get(tp)
     if replica is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR if replica.offline else ErrorCode.NONE
-    if broker.known.image.partition(tp) is not None:
+    if broker.state.image.partition(tp) is not None:
         return ErrorCode.REPLICA_NOT_AVAILABLE
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

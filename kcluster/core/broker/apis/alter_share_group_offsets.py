@@ -23,17 +23,19 @@ from kcluster.wire.share_state_records import NO_START
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.consumer.member import Part
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: AlterShareGroupOffsetsRequest, turn: Turn) -> None:
+def handle(
+    broker: BrokerContext, call: Call, request: AlterShareGroupOffsetsRequest, turn: Turn
+) -> None:
     response = AlterShareGroupOffsetsResponse()
     starts: dict[Part, int] = {}
     for asked in request.topics:
-        topic = broker.known.image.topics.get(asked.topic_name)
+        topic = broker.state.image.topics.get(asked.topic_name)
         answer = AlterShareGroupOffsetsResponseTopic(topic_name=asked.topic_name)
         response.responses.append(answer)
         if topic is not None:

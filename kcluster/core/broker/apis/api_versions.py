@@ -27,14 +27,14 @@ from kcluster.wire.messages.api_versions import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?\Z")
 
 
 def handle(
-    broker: Parts, call: Call, request: ApiVersionsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: ApiVersionsRequest, turn: Turn
 ) -> ApiVersionsResponse:
     version = call.header.api_version
     if not APIS[API_VERSIONS].serves(version):
@@ -53,10 +53,10 @@ def handle(
             for name, (low, high) in sorted(features.items())
         ],
         # This epoch must never fall. The end of the metadata log has that property.
-        finalized_features_epoch=broker.known.image.next_offset,
+        finalized_features_epoch=broker.state.image.next_offset,
         finalized_features=[
             FinalizedFeatureKey(name=name, min_version_level=level, max_version_level=level)
-            for name, level in sorted(levels(broker.known.image.features).items())
+            for name, level in sorted(levels(broker.state.image.features).items())
             if level > 0  # Kafka does not list a feature that is turned off.
         ],
     )

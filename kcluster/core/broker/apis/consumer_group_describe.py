@@ -25,7 +25,7 @@ from kcluster.wire.messages.consumer_group_describe import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.groups import Answer
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
     from kcluster.core.coordinators.groups.consumer.member import Part
     from kcluster.core.coordinators.groups.shard import GroupShard
@@ -36,7 +36,9 @@ CLASSIC_MEMBER = 0
 CONSUMER_MEMBER = 1
 
 
-def handle(broker: Parts, call: Call, request: ConsumerGroupDescribeRequest, turn: Turn) -> None:
+def handle(
+    broker: BrokerContext, call: Call, request: ConsumerGroupDescribeRequest, turn: Turn
+) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
         group = shard.find_consumer(id)
         if group is None:
@@ -44,7 +46,7 @@ def handle(broker: Parts, call: Call, request: ConsumerGroupDescribeRequest, tur
             answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
-        described = _describe(group, assignor, broker.known.image)
+        described = _describe(group, assignor, broker.state.image)
         described.authorized_operations = permitted_operations.group_operations(
             request.include_authorized_operations
         )

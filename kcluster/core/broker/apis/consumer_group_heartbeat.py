@@ -19,12 +19,14 @@ from kcluster.wire.messages.consumer_group_heartbeat import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: ConsumerGroupHeartbeatRequest, turn: Turn) -> None:
+def handle(
+    broker: BrokerContext, call: Call, request: ConsumerGroupHeartbeatRequest, turn: Turn
+) -> None:
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         call.answer(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
 

@@ -20,14 +20,14 @@ from kcluster.wire.messages.delete_acls import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: DeleteAclsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DeleteAclsRequest, turn: Turn
 ) -> DeleteAclsResponse | None:
-    if broker.known.security.has_acls:
+    if broker.state.security.has_acls:
         forward(broker.forwards, call, request, turn)
         return None
     return DeleteAclsResponse(

@@ -18,13 +18,13 @@ from kcluster.wire.messages.delete_groups import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.shard import Done
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: DeleteGroupsRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: DeleteGroupsRequest, turn: Turn) -> None:
     # A group that the request names twice has one result, as in Kafka.
     names = list(dict.fromkeys(request.groups_names))
 

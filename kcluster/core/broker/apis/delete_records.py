@@ -36,8 +36,8 @@ from kcluster.wire.messages.delete_records import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
 
@@ -49,7 +49,7 @@ UNKNOWN: Final = -1
 class DelayedDeletion(DelayedResults):
     """A request that has moved the log start here, and waits until the followers have, too."""
 
-    known: Known
+    state: BrokerState
     replicas: list[Replica]
     """The replica of each result, by its index in the queues."""
 
@@ -57,14 +57,14 @@ class DelayedDeletion(DelayedResults):
         replica = self.replicas[index]
         if index in self.open and replica.leader is not None and not error:
             self.open[index].low_watermark = replica.leader.low_watermark(
-                replica.log.log_start_offset, self.known.image.is_alive
+                replica.log.log_start_offset, self.state.image.is_alive
             )
         super().reached(turn, index, error)
 
 
-def handle(broker: Parts, call: Call, request: DeleteRecordsRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: DeleteRecordsRequest, turn: Turn) -> None:
     response = DeleteRecordsResponse(topics=[])
-    delayed = DelayedDeletion(broker.deadlines, call, response, {}, broker.known, [])
+    delayed = DelayedDeletion(broker.deadlines, call, response, {}, broker.state, [])
     for topic in request.topics:
         result = DeleteRecordsTopicResult(name=topic.name, partitions=[])
         response.topics.append(result)
@@ -81,7 +81,7 @@ def handle(broker: Parts, call: Call, request: DeleteRecordsRequest, turn: Turn)
 
 
 def _delete(
-    broker: Parts,
+    broker: BrokerContext,
     topic: str,
     wanted: DeleteRecordsPartition,
     part: DeleteRecordsPartitionResult,
@@ -91,9 +91,9 @@ def _delete(
     """Move the log start, and wait in the partition's queue until the followers have done so."""
     if topic in INTERNAL_TOPICS:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION)
-    replica, leader = leadership.lead(broker.known, topic, wanted.partition_index, NO_EPOCH)
-    policy = broker.known.settings.topic_text(
-        "cleanup.policy", broker.known.image.overrides(TOPIC_RESOURCE, topic)
+    replica, leader = leadership.lead(broker.state, topic, wanted.partition_index, NO_EPOCH)
+    policy = broker.state.settings.topic_text(
+        "cleanup.policy", broker.state.image.overrides(TOPIC_RESOURCE, topic)
     )
     if "delete" not in policy and "compact" in policy:
         raise ApiError(ErrorCode.POLICY_VIOLATION)
@@ -107,4 +107,4 @@ def _delete(
     delayed.replicas.append(replica)
     leader.deletions.add(offset, delayed, delayed.add(part))
     # `settle` answers the request, in this same turn when there is no other running replica.
-    broker.unsettled.mark_dirty(replica)
+    broker.pending_work.mark_dirty(replica)

@@ -19,12 +19,14 @@ from kcluster.wire.messages.delete_share_group_offsets import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: DeleteShareGroupOffsetsRequest, turn: Turn) -> None:
+def handle(
+    broker: BrokerContext, call: Call, request: DeleteShareGroupOffsetsRequest, turn: Turn
+) -> None:
     response = DeleteShareGroupOffsetsResponse()
 
     def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
@@ -36,9 +38,9 @@ def handle(broker: Parts, call: Call, request: DeleteShareGroupOffsetsRequest, t
         try:
             broker.shares.check_enabled()
             group = offsets.find_idle(table, request.group_id)
-            known = group.states.topics
+            stored_topics = group.states.topics
             response.responses = [
-                _result(broker, each.topic_name, known) for each in request.topics
+                _result(broker, each.topic_name, stored_topics) for each in request.topics
             ]
             topics = {each.topic_id for each in response.responses if not each.error_code}
             offsets.delete(table, group, topics, later, done)
@@ -48,11 +50,13 @@ def handle(broker: Parts, call: Call, request: DeleteShareGroupOffsetsRequest, t
     broker.groups.serve_named(turn, request.group_id, delete, done)
 
 
-def _result(broker: Parts, name: str, known: set[TopicId]) -> DeleteShareGroupOffsetsResponseTopic:
-    """The answer for one topic. `known` are the topics of which the group has offsets."""
-    topic = broker.known.image.topics.get(name)
+def _result(
+    broker: BrokerContext, name: str, stored_topics: set[TopicId]
+) -> DeleteShareGroupOffsetsResponseTopic:
+    """The answer for one topic. `stored_topics` are the topics of which the group has offsets."""
+    topic = broker.state.image.topics.get(name)
     result = DeleteShareGroupOffsetsResponseTopic(topic_name=name)
-    if topic is None or topic.id not in known:
+    if topic is None or topic.id not in stored_topics:
         result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         result.error_message = (
             None if topic is None else "There is no offset information to delete."

@@ -20,7 +20,7 @@ from kcluster.wire.messages.describe_acls import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 NO_ACLS: Final = (
@@ -30,12 +30,12 @@ NO_ACLS: Final = (
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeAclsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeAclsRequest, turn: Turn
 ) -> DescribeAclsResponse:
-    if not broker.known.security.has_acls:
+    if not broker.state.security.has_acls:
         return _refused(ErrorCode.SECURITY_DISABLED, NO_ACLS)
     try:
-        found = broker.known.image.acls.matching(filter_of(request))
+        found = broker.state.image.acls.matching(filter_of(request))
     except ValueError as error:
         return _refused(ErrorCode.INVALID_REQUEST, f"The filter is invalid: {error}.")
     return DescribeAclsResponse(

@@ -24,7 +24,7 @@ from kcluster.wire.messages.describe_client_quotas import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 EXACT: Final = 0
@@ -33,7 +33,7 @@ SPECIFIED: Final = 2
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeClientQuotasRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeClientQuotasRequest, turn: Turn
 ) -> DescribeClientQuotasResponse:
     try:
         _check(request.components)
@@ -48,7 +48,7 @@ def handle(
                 entity=[EntityData(entity_type=kind, entity_name=name) for kind, name in entity],
                 values=[ValueData(key=key, value=value) for key, value in sorted(quotas.items())],
             )
-            for entity, quotas in broker.known.image.quotas.items()
+            for entity, quotas in broker.state.image.quotas.items()
             if _matches(entity, request)
         ],
     )

@@ -19,7 +19,7 @@ from kcluster.wire.messages.describe_cluster import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.turn import Turn
 
@@ -28,9 +28,9 @@ CONTROLLERS: Final = 2
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeClusterRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeClusterRequest, turn: Turn
 ) -> DescribeClusterResponse:
-    image = broker.known.image
+    image = broker.state.image
     if request.endpoint_type == CONTROLLERS:
         return _refused(
             request,
@@ -45,7 +45,7 @@ def handle(
         )
     return DescribeClusterResponse(
         cluster_id=image.cluster_id,
-        controller_id=advertised_controller(broker.known),
+        controller_id=advertised_controller(broker.state),
         brokers=[
             _described(call, member)
             for _, member in sorted(image.brokers.items())

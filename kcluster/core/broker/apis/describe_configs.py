@@ -40,7 +40,7 @@ from kcluster.wire.messages.describe_configs import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 # The numbers that the protocol uses for Kafka's `ConfigEntry.ConfigSource`.
@@ -66,7 +66,7 @@ class Described(NamedTuple):
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeConfigsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeConfigsRequest, turn: Turn
 ) -> DescribeConfigsResponse:
     # Each resource is described once, as in Kafka. Otherwise a small request that repeats a
     # resource would cause a huge response.
@@ -77,7 +77,7 @@ def handle(
 
 
 def _result(
-    broker: Parts, request: DescribeConfigsRequest, resource: DescribeConfigsResource
+    broker: BrokerContext, request: DescribeConfigsRequest, resource: DescribeConfigsResource
 ) -> DescribeConfigsResult:
     try:
         # An empty list of keys means all keys, like null. Some clients send it.
@@ -99,7 +99,7 @@ def _result(
     )
 
 
-def _entries(broker: Parts, resource: DescribeConfigsResource) -> Iterable[Described]:
+def _entries(broker: BrokerContext, resource: DescribeConfigsResource) -> Iterable[Described]:
     kind, name = resource.resource_type, resource.resource_name
     if kind == TOPIC_RESOURCE:
         _check_topic(broker, name)
@@ -128,8 +128,8 @@ def _entries(broker: Parts, resource: DescribeConfigsResource) -> Iterable[Descr
     raise ApiError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type: {kind}")
 
 
-def _check_topic(broker: Parts, name: str) -> None:
-    if name in broker.known.image.topics:
+def _check_topic(broker: BrokerContext, name: str) -> None:
+    if name in broker.state.image.topics:
         return
     problem = topic_name_problem(name)
     if problem is not None:
@@ -137,24 +137,24 @@ def _check_topic(broker: Parts, name: str) -> None:
     raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic {name}")
 
 
-def _check_broker(broker: Parts, name: str) -> None:
+def _check_broker(broker: BrokerContext, name: str) -> None:
     if not name.isascii() or not name.isdecimal():
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}"
         )
-    if int(name) != broker.known.broker_id:
+    if int(name) != broker.state.broker_id:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"Unexpected broker id, expected {broker.known.broker_id} or empty string, "
+            f"Unexpected broker id, expected {broker.state.broker_id} or empty string, "
             f"but received {name}",
         )
 
 
-def _of_topic(broker: Parts, topic: str) -> Iterator[Described]:
-    overrides = broker.known.image.overrides(TOPIC_RESOURCE, topic)
+def _of_topic(broker: BrokerContext, topic: str) -> Iterator[Described]:
+    overrides = broker.state.image.overrides(TOPIC_RESOURCE, topic)
     for name, definition in TOPIC_SETTINGS.items():
         synonyms = broker_synonyms(broker, definition.synonym) if definition.synonym else []
-        value: str | None = broker.known.settings.topic_text(name, overrides)
+        value: str | None = broker.state.settings.topic_text(name, overrides)
         if name in overrides:
             value = _shown(definition, overrides[name])
             synonyms.insert(0, (name, value, TOPIC_OVERRIDE))
@@ -163,29 +163,29 @@ def _of_topic(broker: Parts, topic: str) -> Iterator[Described]:
         yield Described(definition, synonyms, value)
 
 
-def _of_group(broker: Parts, group: str) -> Iterator[Described]:
-    overrides = broker.known.image.overrides(GROUP_RESOURCE, group)
+def _of_group(broker: BrokerContext, group: str) -> Iterator[Described]:
+    overrides = broker.state.image.overrides(GROUP_RESOURCE, group)
     for name, definition in GROUP_SETTINGS.items():
         default = definition.default or ""
         synonyms = [(name, default, DEFAULT)]
         if definition.synonym:
             synonyms = broker_synonyms(broker, definition.synonym)
-            default = broker.known.settings.text(definition.synonym)
+            default = broker.state.settings.text(definition.synonym)
         value = overrides.get(name, default)
         if name in overrides:
             synonyms.insert(0, (name, value, GROUP_OVERRIDE))
         yield Described(definition, synonyms, value)
 
 
-def _of_cluster(broker: Parts) -> Iterator[Described]:
-    for name, value in broker.known.image.overrides(BROKER_RESOURCE, "").items():
+def _of_cluster(broker: BrokerContext) -> Iterator[Described]:
+    for name, value in broker.state.image.overrides(BROKER_RESOURCE, "").items():
         definition = described_definition(name)
         yield Described(
             definition, [(name, value, CLUSTER_OVERRIDE)], value, not definition.is_dynamic
         )
 
 
-def _of_broker(broker: Parts) -> Iterator[Described]:
+def _of_broker(broker: BrokerContext) -> Iterator[Described]:
     layers = [layer for layer, _ in _layers(broker)]
     names = [name for name, definition in BROKER_SETTINGS.items() if definition.is_listed]
     for name in dict.fromkeys([*names, *(name for layer in layers for name in layer)]):
@@ -197,19 +197,19 @@ def _of_broker(broker: Parts) -> Iterator[Described]:
         )
 
 
-def _layers(broker: Parts) -> tuple[tuple[Mapping[str, str], int], ...]:
+def _layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
     """(settings, source) for each level at which this broker's settings can be set. A value in an
     earlier level takes precedence."""
-    known = broker.known
-    identity = {name: value for name, value in known.settings.identity.items() if value}
+    state = broker.state
+    identity = {name: value for name, value in state.settings.identity.items() if value}
     return (
-        (known.image.overrides(BROKER_RESOURCE, str(known.broker_id)), BROKER_OVERRIDE),
-        (known.image.overrides(BROKER_RESOURCE, ""), CLUSTER_OVERRIDE),
-        ({**known.settings.static, **identity}, STATIC),
+        (state.image.overrides(BROKER_RESOURCE, str(state.broker_id)), BROKER_OVERRIDE),
+        (state.image.overrides(BROKER_RESOURCE, ""), CLUSTER_OVERRIDE),
+        ({**state.settings.static, **identity}, STATIC),
     )
 
 
-def broker_synonyms(broker: Parts, name: str) -> list[Synonym]:
+def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
     """All levels at which a value for this setting of the broker is set; the first takes effect.
 
     A setting may have several names, such as `log.retention.ms` and `log.retention.hours`. As in

@@ -15,12 +15,12 @@ from kcluster.wire.messages.describe_delegation_token import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeDelegationTokenRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeDelegationTokenRequest, turn: Turn
 ) -> DescribeDelegationTokenResponse:
     return DescribeDelegationTokenResponse(
         error_code=ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED

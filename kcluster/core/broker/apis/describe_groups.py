@@ -24,14 +24,14 @@ from kcluster.wire.messages.describe_groups import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.groups import Answer
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 NOT_FOUND_VERSION = 6
 
 
-def handle(broker: Parts, call: Call, request: DescribeGroupsRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: DescribeGroupsRequest, turn: Turn) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
         group = shard.find(id)
         if group is None:

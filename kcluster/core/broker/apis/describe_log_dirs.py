@@ -26,15 +26,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeLogDirsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeLogDirsRequest, turn: Turn
 ) -> DescribeLogDirsResponse:
-    volume = broker.known.files.volume()
+    volume = broker.state.files.volume()
     return DescribeLogDirsResponse(
         results=[
             DescribeLogDirsResult(
@@ -47,11 +47,11 @@ def handle(
     )
 
 
-def _asked(broker: Parts, request: DescribeLogDirsRequest) -> list[Replica]:
+def _asked(broker: BrokerContext, request: DescribeLogDirsRequest) -> list[Replica]:
     if request.topics is None:
-        return sorted(broker.known.replicas.values(), key=lambda replica: replica.tp)
+        return sorted(broker.state.replicas.values(), key=lambda replica: replica.tp)
     tps = {(topic.topic, index) for topic in request.topics for index in topic.partitions}
-    replicas = (replica for replica in broker.known.replicas.values() if replica.tp in tps)
+    replicas = (replica for replica in broker.state.replicas.values() if replica.tp in tps)
     return sorted(replicas, key=lambda replica: replica.tp)
 
 

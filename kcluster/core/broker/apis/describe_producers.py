@@ -23,12 +23,12 @@ from kcluster.wire.messages.describe_producers import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeProducersRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeProducersRequest, turn: Turn
 ) -> DescribeProducersResponse:
     return DescribeProducersResponse(
         topics=[
@@ -44,7 +44,7 @@ def handle(
     )
 
 
-def _partition(broker: Parts, tp: TopicPartition) -> PartitionResponse:
+def _partition(broker: BrokerContext, tp: TopicPartition) -> PartitionResponse:
     part = PartitionResponse(partition_index=tp.partition, active_producers=[])
     try:
         part.active_producers = _producers(broker, tp)
@@ -53,24 +53,24 @@ def _partition(broker: Parts, tp: TopicPartition) -> PartitionResponse:
     return part
 
 
-def _producers(broker: Parts, tp: TopicPartition) -> list[ProducerState]:
+def _producers(broker: BrokerContext, tp: TopicPartition) -> list[ProducerState]:
     problem = topic_name_problem(tp.topic)
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
-    replica = broker.known.replicas.get(tp)
+    replica = broker.state.replicas.get(tp)
     if replica is None:
-        raise ApiError(leadership.why_not_here(broker.known, tp.topic, tp.partition))
+        raise ApiError(leadership.why_not_here(broker.state, tp.topic, tp.partition))
     if replica.offline:
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, replica.offline)
     producers = replica.log.producers
     return [
         ProducerState(
             producer_id=producer_id,
-            producer_epoch=known.epoch,
-            last_sequence=known.last_sequence,
-            last_timestamp=known.last_timestamp,
-            coordinator_epoch=known.coordinator_epoch,
+            producer_epoch=producer.epoch,
+            last_sequence=producer.last_sequence,
+            last_timestamp=producer.last_timestamp,
+            coordinator_epoch=producer.coordinator_epoch,
             current_txn_start_offset=producers.transactions.open.get(producer_id, -1),
         )
-        for producer_id, known in producers.items()
+        for producer_id, producer in producers.items()
     ]

@@ -37,7 +37,7 @@ from kcluster.wire.share_commands import Describe, Result, ShareKey
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.groups import Answer
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -48,7 +48,7 @@ _FINAL_RESULTS: Final = (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND)
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeShareGroupOffsetsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeShareGroupOffsetsRequest, turn: Turn
 ) -> None:
     def describe(
         later: Turn,
@@ -73,13 +73,13 @@ def _refusal(id: str, error: ErrorCode) -> Described:
 
 
 def _describe(
-    broker: Parts,
+    broker: BrokerContext,
     shard: GroupShard,
     asked: DescribeShareGroupOffsetsRequestGroup,
     turn: Turn,
     answer: Answer[Described],
 ) -> None:
-    image, id = broker.known.image, asked.group_id
+    image, id = broker.state.image, asked.group_id
     group = shard.share_table().groups.get(id)
     keys = {
         TopicPartition(image.topic_names[topic], index): ShareKey(id, topic, index)
@@ -121,7 +121,7 @@ def _describe(
 
 
 def _ask_for_ends(
-    broker: Parts,
+    broker: BrokerContext,
     partitions: list[TopicPartition],
     turn: Turn,
     done: Callable[[Turn, dict[TopicPartition, int]], None],
@@ -129,7 +129,7 @@ def _ask_for_ends(
     """Ask the leaders for the high watermarks. `done` gets those that they have told."""
     by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = {}
     for name, index in partitions:
-        leader, _ = leadership.current(broker.known, broker.members, name, index)
+        leader, _ = leadership.current(broker.state, broker.peers, name, index)
         wanted = ListOffsetsPartition(partition_index=index, timestamp=LATEST)
         by_leader.setdefault(leader, {}).setdefault(name, []).append(wanted)
     by_leader.pop(NO_LEADER, None)

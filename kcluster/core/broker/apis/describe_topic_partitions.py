@@ -19,15 +19,15 @@ from kcluster.wire.messages import describe_topic_partitions as wire
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.metadata.image import ClusterImage, TopicImage
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: wire.DescribeTopicPartitionsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: wire.DescribeTopicPartitionsRequest, turn: Turn
 ) -> wire.DescribeTopicPartitionsResponse:
-    image = broker.known.image
+    image = broker.state.image
     asked = {topic.name for topic in request.topics}
     cursor = request.cursor
     if cursor is not None and cursor.partition_index < 0:
@@ -41,7 +41,7 @@ def handle(
         names = [name for name in names if name >= first_name]
 
     room = min(
-        broker.known.settings.int("max.request.partition.size.limit"),
+        broker.state.settings.int("max.request.partition.size.limit"),
         request.response_partition_limit,
     )
     room = max(room, 1)

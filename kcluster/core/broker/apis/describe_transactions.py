@@ -18,19 +18,19 @@ from kcluster.wire.messages.describe_transactions import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeTransactionsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeTransactionsRequest, turn: Turn
 ) -> DescribeTransactionsResponse:
     return DescribeTransactionsResponse(
         transaction_states=[_describe(broker, id, turn) for id in request.transactional_ids]
     )
 
 
-def _describe(broker: Parts, id: str, turn: Turn) -> TransactionState:
+def _describe(broker: BrokerContext, id: str, turn: Turn) -> TransactionState:
     if not id:
         return TransactionState(error_code=ErrorCode.INVALID_REQUEST)
     try:

@@ -20,14 +20,14 @@ from kcluster.wire.messages.describe_user_scram_credentials import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: DescribeUserScramCredentialsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: DescribeUserScramCredentialsRequest, turn: Turn
 ) -> DescribeUserScramCredentialsResponse:
-    credentials = broker.known.image.credentials
+    credentials = broker.state.image.credentials
     times = Counter([user.name for user in request.users or ()] or sorted(credentials))
     results = []
     for name, count in times.items():

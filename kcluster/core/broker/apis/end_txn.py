@@ -17,7 +17,7 @@ from kcluster.wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.turn import Turn
 
@@ -28,7 +28,9 @@ RAISING_VERSION = 5
 """The first version that raises the producer epoch."""
 
 
-def handle(broker: Parts, call: Call, request: EndTxnRequest, turn: Turn) -> EndTxnResponse | None:
+def handle(
+    broker: BrokerContext, call: Call, request: EndTxnRequest, turn: Turn
+) -> EndTxnResponse | None:
     id = request.transactional_id
     if not id:
         return EndTxnResponse(error_code=ErrorCode.INVALID_REQUEST)

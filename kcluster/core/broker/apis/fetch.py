@@ -56,7 +56,7 @@ from kcluster.wire.messages.fetch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.replication.follower_state import FollowerState
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica
@@ -76,7 +76,7 @@ _FINAL_EPOCH: Final = -1
 class DelayedFetch(Waiter):
     """A fetch that found less than `min_bytes`, and reads again when a high watermark rises."""
 
-    broker: Parts
+    broker: BrokerContext
     call: Call
     request: FetchRequest
     max_bytes: int = 0
@@ -91,11 +91,11 @@ class DelayedFetch(Waiter):
     """(topic name, its part of the request); the name is None when the topic id is unknown."""
 
     def __post_init__(self) -> None:
-        request, settings = self.request, self.broker.known.settings
+        request, settings = self.request, self.broker.state.settings
         self.max_bytes = self.call.fetch_bytes(request.max_bytes, settings)
         if request.rack_id and settings.text("replica.selector.class") == RACK_AWARE_SELECTOR:
             self.rack = request.rack_id
-        names = self.broker.known.image.topic_names
+        names = self.broker.state.image.topic_names
         by_id = self.call.header.api_version >= 13
         self.targets = [
             (names.get(topic.topic_id) if by_id else topic.topic, topic) for topic in request.topics
@@ -105,7 +105,7 @@ class DelayedFetch(Waiter):
     def leaders_at_end(self) -> list[LeaderState]:
         """The leaders of all partitions, if this broker leads them and the client has all their
         records. So there is nothing to read yet. Empty when only a `Reading` can tell."""
-        replicas = self.broker.known.replicas
+        replicas = self.broker.state.replicas
         is_committed = self.request.isolation_level == READ_COMMITTED
         found: list[LeaderState] = []
         for name, topic in self.targets:
@@ -127,7 +127,7 @@ class DelayedFetch(Waiter):
         return found
 
     def wake(self) -> None:
-        self.broker.unsettled.wake(self)
+        self.broker.pending_work.wake(self)
 
     def retry(self, turn: Turn) -> None:
         if self.is_done:
@@ -213,9 +213,9 @@ class Reading:
             )
         self.response = FetchResponse(responses=topics)
         if moved:
-            members = leadership.members(self._broker.known, moved)
+            brokers = leadership.registered(self._broker.state, moved)
             self.response.node_endpoints = endpoints(
-                fetch.call.connection.origin, members, NodeEndpoint
+                fetch.call.connection.origin, brokers, NodeEndpoint
             )
 
     @property
@@ -250,7 +250,7 @@ class Reading:
             part.aborted_transactions = [] if error.code in _NOT_HERE else None
             if error.code in leadership.MOVED and name is not None:
                 leader, epoch = leadership.current(
-                    self._broker.known, self._broker.members, name, wanted.partition
+                    self._broker.state, self._broker.peers, name, wanted.partition
                 )
                 if leader >= 0:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
@@ -259,7 +259,7 @@ class Reading:
 
     def _read(self, name: str, wanted: FetchPartition, part: PartitionData) -> None:
         replica = leadership.held(
-            self._broker.known, name, wanted.partition, wanted.current_leader_epoch
+            self._broker.state, name, wanted.partition, wanted.current_leader_epoch
         )
         leader = replica.leader
         if leader is None:
@@ -316,7 +316,7 @@ class Reading:
         """The follower in the fetch's rack that the consumer should read from, or -1 for this
         leader. Of several followers it is the one with the longest log, as in Kafka's
         RackAwareReplicaSelector."""
-        brokers = self._broker.known.image.brokers
+        brokers = self._broker.state.image.brokers
         rack = self._fetch.rack
         if brokers[leader.me].rack == rack:
             return NO_LEADER
@@ -327,9 +327,9 @@ class Reading:
                 progress is not None
                 and progress.stream is not None
                 and progress.log_end >= furthest
-                and self._broker.known.image.is_alive(id)
+                and self._broker.state.image.is_alive(id)
                 and brokers[id].rack == rack
-                and not self._broker.members.is_dead(id)
+                and not self._broker.peers.is_dead(id)
             ):
                 best, furthest = id, progress.log_end
         return best
@@ -355,7 +355,7 @@ class Reading:
                 skips_empty=True,
             )
         except CorruptLogError as error:
-            raise self._broker.unsettled.damaged(replica, error) from None
+            raise self._broker.pending_work.damaged(replica, error) from None
         if result.size:
             part.records = result.spans
             if is_committed:
@@ -381,7 +381,9 @@ class Reading:
         return False
 
 
-def handle(broker: Parts, call: Call, request: FetchRequest, turn: Turn) -> FetchResponse | None:
+def handle(
+    broker: BrokerContext, call: Call, request: FetchRequest, turn: Turn
+) -> FetchResponse | None:
     if request.session_id and request.session_epoch not in (_INITIAL_EPOCH, _FINAL_EPOCH):
         return FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
     if not request.session_id and request.session_epoch > _INITIAL_EPOCH:

@@ -27,7 +27,7 @@ from kcluster.wire.messages.find_coordinator import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.coordinator_topic import CoordinatorTopic
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 GROUP: Final = 0
@@ -36,7 +36,7 @@ TRANSACTION: Final = 1
 BATCHED_VERSION: Final = 4
 
 
-def handle(broker: Parts, call: Call, request: FindCoordinatorRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, turn: Turn) -> None:
     is_batched = call.header.api_version >= BATCHED_VERSION
     keys = request.coordinator_keys if is_batched else [request.key]
     topics: dict[int, CoordinatorTopic[Any]] = {
@@ -77,11 +77,11 @@ def handle(broker: Parts, call: Call, request: FindCoordinatorRequest, turn: Tur
         )
 
 
-def _find(broker: Parts, call: Call, topic: CoordinatorTopic[Any], key: str) -> Coordinator:
+def _find(broker: BrokerContext, call: Call, topic: CoordinatorTopic[Any], key: str) -> Coordinator:
     if not topic.partitions():
         problem = f"there is no {topic.name}: {topic.creation or 'it is still being created'}"
         return _missing(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
-    leader = broker.known.image.brokers.get(_leader(broker, topic, key))
+    leader = broker.state.image.brokers.get(_leader(broker, topic, key))
     if leader is None:
         problem = f"the partition of {topic.name} for this id has no leader"
         return _missing(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
@@ -95,19 +95,19 @@ def _missing(key: str, code: ErrorCode, message: str) -> Coordinator:
     )
 
 
-def _leader(broker: Parts, topic: CoordinatorTopic[Any], key: str) -> int:
+def _leader(broker: BrokerContext, topic: CoordinatorTopic[Any], key: str) -> int:
     """The leader of the key's partition; NO_LEADER also when its process is known to have ended."""
     partition = topic.partition_of(key)
     if partition is None:
         return NO_LEADER
-    state = broker.known.image.partition(TopicPartition(topic.name, partition))
-    if state is None or broker.members.is_dead(state.leader):
+    state = broker.state.image.partition(TopicPartition(topic.name, partition))
+    if state is None or broker.peers.is_dead(state.leader):
         return NO_LEADER
     return state.leader
 
 
 def _are_led(
-    broker: Parts, topic: CoordinatorTopic[Any], keys: list[str], doubtful: set[int]
+    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], doubtful: set[int]
 ) -> bool:
     """Whether all keys have a coordinator that is not among the `doubtful` brokers."""
     if not topic.partitions():
@@ -117,10 +117,10 @@ def _are_led(
 
 
 def _answer_when_led(
-    broker: Parts, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, answer: Then
+    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, answer: Then
 ) -> None:
     others = broker.other_brokers
-    leaders = {_leader(broker, topic, key) for key in keys} - {broker.known.broker_id, NO_LEADER}
+    leaders = {_leader(broker, topic, key) for key in keys} - {broker.state.broker_id, NO_LEADER}
     probe = others.probe(turn, leaders)
 
     def then(later: Turn) -> None:

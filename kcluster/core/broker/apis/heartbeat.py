@@ -15,12 +15,12 @@ from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: HeartbeatRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: Turn) -> None:
     def refuse(later: Turn, error: ErrorCode) -> None:
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
             error = ErrorCode.NONE

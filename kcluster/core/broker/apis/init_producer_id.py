@@ -20,7 +20,7 @@ from kcluster.wire.messages.init_producer_id import InitProducerIdRequest, InitP
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.turn import Turn
 
@@ -29,7 +29,7 @@ FENCED_VERSION = 4
 
 
 def handle(
-    broker: Parts, call: Call, request: InitProducerIdRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: InitProducerIdRequest, turn: Turn
 ) -> InitProducerIdResponse | None:
     id = request.transactional_id
     # A request has both an id and an epoch, or neither (KIP-360).

@@ -17,14 +17,14 @@ from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupRespons
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 NULL_PROTOCOL_VERSION = 7
 
 
-def handle(broker: Parts, call: Call, request: JoinGroupRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: Turn) -> None:
     version = call.header.api_version
 
     def answer(later: Turn, response: JoinGroupResponse) -> None:

@@ -21,14 +21,14 @@ from kcluster.wire.messages.leave_group import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 BATCHED_VERSION = 3
 
 
-def handle(broker: Parts, call: Call, request: LeaveGroupRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: Turn) -> None:
     is_batched = call.header.api_version >= BATCHED_VERSION
     members = request.members if is_batched else [MemberIdentity(member_id=request.member_id)]
 

@@ -26,7 +26,7 @@ from kcluster.wire.messages.list_config_resources import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
 
@@ -37,7 +37,7 @@ TYPES: Final = (
 
 
 def handle(
-    broker: Parts, call: Call, request: ListConfigResourcesRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: ListConfigResourcesRequest, turn: Turn
 ) -> ListConfigResourcesResponse:
     wanted = set(request.resource_types or TYPES)
     if call.header.api_version == 0:
@@ -48,7 +48,7 @@ def handle(
         config_resources=[
             ConfigResource(resource_name=name, resource_type=kind)
             for kind in sorted(wanted)
-            for name in _names(broker.known.image, kind)
+            for name in _names(broker.state.image, kind)
         ]
     )
 

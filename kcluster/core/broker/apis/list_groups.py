@@ -14,11 +14,13 @@ from kcluster.wire.messages.list_groups import ListedGroup, ListGroupsRequest, L
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: ListGroupsRequest, turn: Turn) -> ListGroupsResponse:
+def handle(
+    broker: BrokerContext, call: Call, request: ListGroupsRequest, turn: Turn
+) -> ListGroupsResponse:
     states = {state.lower() for state in request.states_filter}
     types = {type.lower() for type in request.types_filter}
     try:

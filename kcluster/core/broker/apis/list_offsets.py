@@ -28,7 +28,7 @@ from kcluster.wire.messages.list_offsets import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.turn import Turn
@@ -57,7 +57,7 @@ _NOT_FOUND: Final = (-1, -1, -1)
 
 
 def handle(
-    broker: Parts, call: Call, request: ListOffsetsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: ListOffsetsRequest, turn: Turn
 ) -> ListOffsetsResponse:
     version = call.header.api_version
     counts = Counter(
@@ -90,7 +90,7 @@ def _asked_twice(wanted: ListOffsetsPartition) -> ListOffsetsPartitionResponse:
 
 
 def _partition(
-    broker: Parts, version: int, name: str, wanted: ListOffsetsPartition, isolation: int
+    broker: BrokerContext, version: int, name: str, wanted: ListOffsetsPartition, isolation: int
 ) -> ListOffsetsPartitionResponse:
     part = ListOffsetsPartitionResponse(partition_index=wanted.partition_index)
     try:
@@ -105,16 +105,16 @@ def _partition(
 
 
 def _look_up(
-    broker: Parts, name: str, wanted: ListOffsetsPartition, isolation: int
+    broker: BrokerContext, name: str, wanted: ListOffsetsPartition, isolation: int
 ) -> tuple[int, int, int]:
     """(offset, timestamp, leader epoch). The timestamp is -1 for the first and the last offset."""
     replica, leader = leadership.lead(
-        broker.known, name, wanted.partition_index, wanted.current_leader_epoch
+        broker.state, name, wanted.partition_index, wanted.current_leader_epoch
     )
     try:
         return _find(replica.log, leader, wanted.timestamp, isolation)
     except CorruptLogError as error:
-        raise broker.unsettled.damaged(replica, error) from None
+        raise broker.pending_work.damaged(replica, error) from None
 
 
 def _find(

@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.metadata.image import TopicImage
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: ListPartitionReassignmentsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: ListPartitionReassignmentsRequest, turn: Turn
 ) -> ListPartitionReassignmentsResponse:
-    topics = broker.known.image.topics
+    topics = broker.state.image.topics
     asked: dict[str, Collection[int]] = {name: image.partitions for name, image in topics.items()}
     if request.topics is not None:
         asked = {topic.name: topic.partition_indexes for topic in request.topics}

@@ -20,7 +20,7 @@ from kcluster.wire.messages.list_transactions import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
@@ -29,7 +29,7 @@ STATES: Final = {state.title for state in State} | {"PrepareEpochFence"}
 
 
 def handle(
-    broker: Parts, call: Call, request: ListTransactionsRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: ListTransactionsRequest, turn: Turn
 ) -> ListTransactionsResponse:
     states, producers = request.state_filters, request.producer_id_filters
     began_before_ms = turn.wall_ms - max(request.duration_filter, 0)

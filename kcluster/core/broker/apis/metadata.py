@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.metadata.image import TopicImage
     from kcluster.core.metadata.records import PartitionChanged
     from kcluster.core.turn import Turn
@@ -52,7 +52,7 @@ timeout."""
 
 
 def handle(
-    broker: Parts, call: Call, request: MetadataRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: MetadataRequest, turn: Turn
 ) -> MetadataResponse | None:
     version = call.header.api_version
     if _is_invalid(version, request):
@@ -69,7 +69,7 @@ def handle(
 
 
 def respond(
-    broker: Parts,
+    broker: BrokerContext,
     call: Call,
     request: MetadataRequest,
     turn: Turn,
@@ -78,7 +78,7 @@ def respond(
     """The response for the current state of the cluster. `creation_errors` has the error codes of
     topics that could not be created, by name."""
     version = call.header.api_version
-    image = broker.known.image
+    image = broker.state.image
     errors = creation_errors or {}
     topics: list[MetadataResponseTopic] = []
     asked_ids = _asked_ids(version, request)
@@ -109,7 +109,7 @@ def respond(
             MetadataResponseBroker,
         ),
         cluster_id=image.cluster_id or None,
-        controller_id=advertised_controller(broker.known),
+        controller_id=advertised_controller(broker.state),
         topics=topics,
         cluster_authorized_operations=permitted_operations.cluster_operations(
             request.include_cluster_authorized_operations
@@ -165,7 +165,7 @@ def _refused(request: MetadataRequest, code: ErrorCode) -> MetadataResponse:
 
 
 def _topic(
-    broker: Parts, call: Call, request: MetadataRequest, topic: TopicImage
+    broker: BrokerContext, call: Call, request: MetadataRequest, topic: TopicImage
 ) -> MetadataResponseTopic:
     partitions = [_partition(broker, state) for _, state in sorted(topic.partitions.items())]
     if call.header.api_version == 0:
@@ -182,9 +182,9 @@ def _topic(
     )
 
 
-def _partition(broker: Parts, state: PartitionChanged) -> MetadataResponsePartition:
-    image = broker.known.image
-    leader = state.leader if not broker.members.is_dead(state.leader) else NO_LEADER
+def _partition(broker: BrokerContext, state: PartitionChanged) -> MetadataResponsePartition:
+    image = broker.state.image
+    leader = state.leader if not broker.peers.is_dead(state.leader) else NO_LEADER
     return MetadataResponsePartition(
         error_code=ErrorCode.NONE if leader != NO_LEADER else ErrorCode.LEADER_NOT_AVAILABLE,
         partition_index=state.partition,
@@ -196,11 +196,11 @@ def _partition(broker: Parts, state: PartitionChanged) -> MetadataResponsePartit
     )
 
 
-def _leave_out_dead(broker: Parts, partition: MetadataResponsePartition) -> None:
+def _leave_out_dead(broker: BrokerContext, partition: MetadataResponsePartition) -> None:
     """Remove replicas whose brokers are not running, because version 0 has no field for offline
     replicas. The partition then has REPLICA_NOT_AVAILABLE, which clients of that version treat as
     information, not as an error (Kafka's KRaftMetadataCache)."""
-    is_alive = broker.known.image.is_alive
+    is_alive = broker.state.image.is_alive
     alive = [id for id in partition.replica_nodes if is_alive(id)]
     isr = [id for id in partition.isr_nodes if is_alive(id)]
     if not partition.error_code and (
@@ -229,25 +229,25 @@ def _why_missing(name: str, creation_errors: dict[str, int]) -> int:
 # --- answers that wait --------------------------------------------------------------------
 
 
-def _doubtful_leaders(broker: Parts, version: int, request: MetadataRequest) -> set[int]:
+def _doubtful_leaders(broker: BrokerContext, version: int, request: MetadataRequest) -> set[int]:
     """Other brokers that lead partitions of the requested topics, and may have failed.
 
     Clients request all topics regularly, not only when they have lost a leader. So for such a
     request only those brokers are returned whose processes are known to have ended."""
-    if _asks_all(version, request) and not broker.members.has_dead():
+    if _asks_all(version, request) and not broker.peers.has_dead():
         return set()
     leaders = {
         state.leader
         for topic in _asked_topics(broker, version, request)
         for state in topic.partitions.values()
-    } - {broker.known.broker_id, NO_LEADER}
+    } - {broker.state.broker_id, NO_LEADER}
     if _asks_all(version, request):
-        return {id for id in leaders if broker.members.is_dead(id)}
+        return {id for id in leaders if broker.peers.is_dead(id)}
     return leaders
 
 
 def _answer_when_led(
-    broker: Parts, call: Call, request: MetadataRequest, leaders: set[int], turn: Turn
+    broker: BrokerContext, call: Call, request: MetadataRequest, leaders: set[int], turn: Turn
 ) -> None:
     version = call.header.api_version
     others = broker.other_brokers
@@ -268,8 +268,10 @@ def _answer_when_led(
     broker.delayed_answers.add(turn, ELECTION_MS, is_led, answer)
 
 
-def _asked_topics(broker: Parts, version: int, request: MetadataRequest) -> Iterable[TopicImage]:
-    image = broker.known.image
+def _asked_topics(
+    broker: BrokerContext, version: int, request: MetadataRequest
+) -> Iterable[TopicImage]:
+    image = broker.state.image
     if _asks_all(version, request):
         return list(image.topics.values())
     by_id = (image.topic_by_id(topic_id) for topic_id in _asked_ids(version, request))
@@ -277,14 +279,14 @@ def _asked_topics(broker: Parts, version: int, request: MetadataRequest) -> Iter
     return [topic for topics in (by_id, by_name) for topic in topics if topic is not None]
 
 
-def _to_create(broker: Parts, version: int, request: MetadataRequest) -> list[str]:
+def _to_create(broker: BrokerContext, version: int, request: MetadataRequest) -> list[str]:
     """The names of topics that this request creates automatically."""
     if _asks_all(version, request) or _asked_ids(version, request):
         return []
     if version >= 4 and not request.allow_auto_topic_creation:
         return []
-    missing = [name for name in _asked_names(request) if name not in broker.known.image.topics]
-    if not missing or not broker.known.settings.bool("auto.create.topics.enable"):
+    missing = [name for name in _asked_names(request) if name not in broker.state.image.topics]
+    if not missing or not broker.state.settings.bool("auto.create.topics.enable"):
         return []
     # Internal topics are created by the code that needs them, with special settings.
     return [
@@ -293,7 +295,7 @@ def _to_create(broker: Parts, version: int, request: MetadataRequest) -> list[st
 
 
 def _create(
-    broker: Parts, call: Call, request: MetadataRequest, names: list[str], turn: Turn
+    broker: BrokerContext, call: Call, request: MetadataRequest, names: list[str], turn: Turn
 ) -> None:
     topics = [
         CreatableTopic(
@@ -312,7 +314,7 @@ def _create(
         broker.delayed_answers.add(
             later,
             ELECTION_MS,
-            lambda: all(name in broker.known.image.topics for name in soon),
+            lambda: all(name in broker.state.image.topics for name in soon),
             lambda held: call.answer(held, respond(broker, call, request, held, errors)),
         )
 

@@ -26,7 +26,7 @@ from kcluster.wire.messages.offset_commit import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -39,27 +39,27 @@ def java_length(text: str) -> int:
     return len(text) + sum(character > "\uffff" for character in text)
 
 
-def handle(broker: Parts, call: Call, request: OffsetCommitRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn: Turn) -> None:
     response = OffsetCommitResponse()
     entries: dict[TopicAndPartition, Committed] = {}
     waiting: list[OffsetCommitResponsePartition] = []
     by_id = call.header.api_version >= TOPIC_ID_VERSION
     retention_ms = request.retention_time_ms
     expire_ms = turn.wall_ms + retention_ms if retention_ms >= 0 else -1
-    metadata_max_length = broker.known.settings.int("offset.metadata.max.bytes")
+    metadata_max_length = broker.state.settings.int("offset.metadata.max.bytes")
     for topic in request.topics:
-        name = broker.known.image.topic_names.get(topic.topic_id, "") if by_id else topic.name
-        known = broker.known.image.topics.get(name)
+        name = broker.state.image.topic_names.get(topic.topic_id, "") if by_id else topic.name
+        topic_image = broker.state.image.topics.get(name)
         parts: list[OffsetCommitResponsePartition] = []
         for wanted in topic.partitions:
             part = OffsetCommitResponsePartition(partition_index=wanted.partition_index)
             parts.append(part)
             metadata = wanted.committed_metadata or ""
-            if known is None:
+            if topic_image is None:
                 part.error_code = (
                     ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 )
-            elif wanted.partition_index not in known.partitions:
+            elif wanted.partition_index not in topic_image.partitions:
                 part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif java_length(metadata) > metadata_max_length:
                 part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE

@@ -20,14 +20,14 @@ from kcluster.wire.messages.offset_delete import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.offsets import TopicAndPartition
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: OffsetDeleteRequest, turn: Turn) -> None:
-    image = broker.known.image
+def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn: Turn) -> None:
+    image = broker.state.image
     partitions = [
         (topic.name, part.partition_index) for topic in request.topics for part in topic.partitions
     ]

@@ -36,7 +36,7 @@ from kcluster.wire.messages.offset_fetch import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.groups import Answer
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -47,10 +47,10 @@ TOPIC_ID_VERSION = 10
 NOTHING = Committed(-1, -1, "", -1)
 
 
-def handle(broker: Parts, call: Call, request: OffsetFetchRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn: Turn) -> None:
     version, is_stable = call.header.api_version, request.require_stable
     by_id = version >= TOPIC_ID_VERSION
-    names = broker.known.image.topic_names
+    names = broker.state.image.topic_names
 
     def fetch(
         later: Turn,
@@ -109,13 +109,13 @@ def _topic(
 
 
 def _all(
-    broker: Parts, by_id: bool, entries: dict[TopicAndPartition, Committed]
+    broker: BrokerContext, by_id: bool, entries: dict[TopicAndPartition, Committed]
 ) -> list[OffsetFetchResponseTopics]:
     """The offsets of all topics. When topics are named by id, deleted topics are left out, because
     their ids are no longer known."""
     topics: list[OffsetFetchResponseTopics] = []
     for name, partitions in _by_topic(entries):
-        image = broker.known.image.topics.get(name)
+        image = broker.state.image.topics.get(name)
         if by_id and image is None:
             continue
         topics.append(

@@ -19,12 +19,12 @@ from kcluster.wire.messages.offset_for_leader_epoch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: OffsetForLeaderEpochRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: OffsetForLeaderEpochRequest, turn: Turn
 ) -> OffsetForLeaderEpochResponse:
     return OffsetForLeaderEpochResponse(
         topics=[
@@ -37,11 +37,13 @@ def handle(
     )
 
 
-def _partition(broker: Parts, name: str, wanted: OffsetForLeaderPartition) -> EpochEndOffset:
+def _partition(
+    broker: BrokerContext, name: str, wanted: OffsetForLeaderPartition
+) -> EpochEndOffset:
     part = EpochEndOffset(partition=wanted.partition)
     try:
         replica, _ = leadership.lead(
-            broker.known, name, wanted.partition, wanted.current_leader_epoch
+            broker.state, name, wanted.partition, wanted.current_leader_epoch
         )
         log = replica.log
         part.leader_epoch, part.end_offset = log.epochs.end_offset_for_client(

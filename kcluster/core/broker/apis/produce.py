@@ -51,7 +51,7 @@ from kcluster.wire.messages.produce import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
     from kcluster.model import TopicPartition
@@ -70,7 +70,7 @@ _ATTRIBUTES_LOW_BYTE: Final = 22
 class DelayedProduce(Waiter):
     """A Produce request whose batches are appended, and which waits for the outcome of each."""
 
-    broker: Parts
+    broker: BrokerContext
     call: Call
     response: ProduceResponse
     parts: list[PartitionProduceResponse | None] = msgspec.field(default_factory=list)
@@ -109,7 +109,7 @@ class DelayedProduce(Waiter):
 
 
 def handle(
-    broker: Parts,
+    broker: BrokerContext,
     call: Call,
     request: ProduceRequest,
     turn: Turn,
@@ -128,13 +128,13 @@ def handle(
     topics: list[TopicProduceResponse] = []
     response = ProduceResponse(responses=topics)
     delayed = DelayedProduce(broker, call, response) if acks else None
-    replicas = broker.known.replicas
+    replicas = broker.state.replicas
     first_batches = broker.refused_first_batches
     for topic in request.topic_data:
         name = topic.name
         missing = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         if version >= 13:
-            name = broker.known.image.topic_names.get(topic.topic_id, "")
+            name = broker.state.image.topic_names.get(topic.topic_id, "")
             if not name:
                 missing = ErrorCode.UNKNOWN_TOPIC_ID
         refused = refusal
@@ -154,7 +154,7 @@ def handle(
                 continue
             replica = replicas.get((name, data.index))  # type: ignore[call-overload]
             if replica is None:
-                code = leadership.why_not_here(broker.known, name, data.index)
+                code = leadership.why_not_here(broker.state, name, data.index)
                 refuse(part, missing if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else code)
                 first_batches.refuse(topic, data, part.error_code, turn.now_ms)
                 continue
@@ -190,7 +190,7 @@ def handle(
 
 
 def _append(
-    broker: Parts,
+    broker: BrokerContext,
     replica: Replica,
     data: PartitionProduceData,
     part: PartitionProduceResponse,
@@ -229,7 +229,7 @@ def _append(
     part.log_start_offset = appended.log_start_offset
     required = appended.last_offset + 1
     if not appended.is_duplicate:
-        broker.unsettled.staged(replica, appended.base_offset, required, records)
+        broker.pending_work.staged(replica, appended.base_offset, required, records)
     if delayed is None:
         return
     if acks == ALL:
@@ -253,23 +253,23 @@ def refuse(part: PartitionProduceResponse, code: ErrorCode, message: str | None 
     part.error_message = message if message is not None and message != code.name else None
 
 
-def answer(broker: Parts, call: Call, response: ProduceResponse, turn: Turn) -> None:
+def answer(broker: BrokerContext, call: Call, response: ProduceResponse, turn: Turn) -> None:
     if call.header.api_version >= 10:
         _name_leaders(broker, call, response)
     call.answer(turn, response)
 
 
-def _name_leaders(broker: Parts, call: Call, response: ProduceResponse) -> None:
+def _name_leaders(broker: BrokerContext, call: Call, response: ProduceResponse) -> None:
     """Add the current leaders of partitions that this broker does not lead, and their addresses
     (KIP-951)."""
     leaders: set[int] = set()
     for topic in response.responses:
         for part in topic.partition_responses:
             if part.error_code in leadership.MOVED:
-                name = topic.name or broker.known.image.topic_names.get(topic.topic_id, "")
-                leader, epoch = leadership.current(broker.known, broker.members, name, part.index)
+                name = topic.name or broker.state.image.topic_names.get(topic.topic_id, "")
+                leader, epoch = leadership.current(broker.state, broker.peers, name, part.index)
                 if leader >= 0:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
                     leaders.add(leader)
-    members = leadership.members(broker.known, leaders)
-    response.node_endpoints = endpoints(call.connection.origin, members, NodeEndpoint)
+    brokers = leadership.registered(broker.state, leaders)
+    response.node_endpoints = endpoints(call.connection.origin, brokers, NodeEndpoint)

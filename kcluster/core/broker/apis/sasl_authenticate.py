@@ -17,12 +17,12 @@ from kcluster.wire.messages.sasl_authenticate import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: SaslAuthenticateRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: SaslAuthenticateRequest, turn: Turn
 ) -> SaslAuthenticateResponse | None:
     gate = call.connection.gate
     if gate is None or not gate.awaits_token:

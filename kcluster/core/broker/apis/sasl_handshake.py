@@ -14,12 +14,12 @@ from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHand
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: SaslHandshakeRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: SaslHandshakeRequest, turn: Turn
 ) -> SaslHandshakeResponse | None:
     gate = call.connection.gate
     if gate is None:

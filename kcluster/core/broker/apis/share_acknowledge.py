@@ -22,12 +22,12 @@ from kcluster.wire.messages.share_acknowledge import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 
 def handle(
-    broker: Parts, call: Call, request: ShareAcknowledgeRequest, turn: Turn
+    broker: BrokerContext, call: Call, request: ShareAcknowledgeRequest, turn: Turn
 ) -> ShareAcknowledgeResponse | None:
     shares, epoch = broker.shares, request.share_session_epoch
     if epoch == OPENS:
@@ -40,7 +40,7 @@ def handle(
         return ShareAcknowledgeResponse(error_code=error.code, error_message=error.message)
 
     def respond(later: Turn, results: acknowledging.Results) -> None:
-        answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.known, broker.members)
+        answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.state, broker.peers)
         for part, error in results.items():
             data = PartitionData(partition_index=part[1])
             if error is not None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.shares import acknowledging
-from kcluster.core.broker.shares.fetching import DelayedShareFetch, Outcome
+from kcluster.core.broker.shares.fetching import DelayedShareFetch, ShareFetchResult
 from kcluster.core.broker.shares.responses import PartitionAnswers
 from kcluster.core.broker.shares.selection import Wanted
 from kcluster.core.broker.shares.sessions import CLOSES, OPENS, Session
@@ -27,14 +27,14 @@ from kcluster.wire.messages.share_fetch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 RECORD_LIMIT: Final = 1
 """The acquire mode in which `max_records` is never exceeded (KIP-1206)."""
 
 
-def handle(broker: Parts, call: Call, request: ShareFetchRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: Turn) -> None:
     shares, epoch = broker.shares, request.share_session_epoch
     named = acknowledging.batches_in(request)
     batches = {part: its for part, its in named.items() if its}
@@ -58,11 +58,11 @@ def handle(broker: Parts, call: Call, request: ShareFetchRequest, turn: Turn) ->
     for topic in request.forgotten_topics_data:
         shares.forget(session, [(topic.topic_id, index) for index in topic.partitions])
 
-    def respond(later: Turn, outcome: Outcome) -> None:
+    def respond(later: Turn, outcome: ShareFetchResult) -> None:
         call.answer(later, _response(broker, call, session, outcome, is_full=epoch == OPENS))
 
     may_read = broker.may_read(call, turn)
-    size = call.fetch_bytes(request.max_bytes, broker.known.settings)
+    size = call.fetch_bytes(request.max_bytes, broker.state.settings)
     is_strict = request.share_acquire_mode == RECORD_LIMIT
     wanted = Wanted(request.max_records if size > 0 else 0, size, is_strict, True)
     fetch = DelayedShareFetch(shares, session, call, wanted, request.min_bytes, may_read, respond)
@@ -89,11 +89,11 @@ def _check(request: ShareFetchRequest, *, has_acknowledgements: bool) -> None:
 
 
 def _response(
-    broker: Parts, call: Call, session: Session, outcome: Outcome, *, is_full: bool
+    broker: BrokerContext, call: Call, session: Session, outcome: ShareFetchResult, *, is_full: bool
 ) -> ShareFetchResponse:
     """Only the first response of a session has the partitions for which there is nothing to say."""
     deliveries, errors, acknowledged = outcome
-    answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.known, broker.members)
+    answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.state, broker.peers)
     for part in {**deliveries, **errors, **acknowledged, **(session.partitions if is_full else {})}:
         data = PartitionData(partition_index=part[1], records=b"")
         error, refusal = errors.get(part), acknowledged.get(part)
@@ -105,7 +105,7 @@ def _response(
         if part in deliveries:
             delivery = deliveries[part]
             data.records, data.acquired_records = delivery.spans, delivery.acquired
-            broker.traffic.read(broker.known.image.topic_names[part[0]], delivery.size)
+            broker.traffic.read(broker.state.image.topic_names[part[0]], delivery.size)
         data.current_leader = answers.add(part, data, data.error_code, data.acknowledge_error_code)
     return ShareFetchResponse(
         acquisition_lock_timeout_ms=broker.shares.settings_of(session.group_id).lock_duration_ms,

@@ -22,14 +22,16 @@ from kcluster.wire.messages.share_group_describe import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.groups import Answer
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.share.group import ShareGroup
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
 
 
-def handle(broker: Parts, call: Call, request: ShareGroupDescribeRequest, turn: Turn) -> None:
+def handle(
+    broker: BrokerContext, call: Call, request: ShareGroupDescribeRequest, turn: Turn
+) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None
@@ -37,7 +39,7 @@ def handle(broker: Parts, call: Call, request: ShareGroupDescribeRequest, turn: 
             what = "is not a share group" if shard.exists(id) else "not found"
             answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
             return
-        described = _describe(group, broker.known.image)
+        described = _describe(group, broker.state.image)
         described.authorized_operations = permitted_operations.group_operations(
             request.include_authorized_operations
         )

@@ -16,14 +16,14 @@ from kcluster.wire.messages.sync_group import SyncGroupRequest, SyncGroupRespons
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 NAMES_PROTOCOL_VERSION = 5
 
 
-def handle(broker: Parts, call: Call, request: SyncGroupRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: Turn) -> None:
     version = call.header.api_version
 
     def refuse(later: Turn, error: ErrorCode) -> None:

@@ -33,7 +33,7 @@ from kcluster.wire.messages.txn_offset_commit import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -48,22 +48,22 @@ LOADING_VERSION = 2
 error (KAFKA-7296)."""
 
 
-def handle(broker: Parts, call: Call, request: TxnOffsetCommitRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, turn: Turn) -> None:
     version = call.header.api_version
     producer = Producer(request.producer_id, request.producer_epoch)
     response = TxnOffsetCommitResponse(topics=[])
     entries: dict[TopicAndPartition, Committed] = {}
     waiting: list[TxnOffsetCommitResponsePartition] = []
-    metadata_max_length = broker.known.settings.int("offset.metadata.max.bytes")
+    metadata_max_length = broker.state.settings.int("offset.metadata.max.bytes")
     for topic in request.topics:
-        known = broker.known.image.topics.get(topic.name)
+        topic_image = broker.state.image.topics.get(topic.name)
         parts: list[TxnOffsetCommitResponsePartition] = []
         response.topics.append(TxnOffsetCommitResponseTopic(name=topic.name, partitions=parts))
         for wanted in topic.partitions:
             index, metadata = wanted.partition_index, wanted.committed_metadata or ""
             part = TxnOffsetCommitResponsePartition(partition_index=index)
             parts.append(part)
-            if known is None or index not in known.partitions:
+            if topic_image is None or index not in topic_image.partitions:
                 part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif java_length(metadata) > metadata_max_length:
                 part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
@@ -83,7 +83,7 @@ def handle(broker: Parts, call: Call, request: TxnOffsetCommitRequest, turn: Tur
     def verified(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
         if errors:
             done(later, _refusal(errors[place], version))
-        elif broker.known.may_serve:
+        elif broker.state.may_serve:
             broker.groups.serve(later, request.group_id, commit, done)
         else:
             # Another broker may coordinate the group by now (INV-19). The client tries again.

@@ -34,7 +34,7 @@ from kcluster.wire.messages.write_txn_markers import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import Parts
+    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.turn import Turn
 
@@ -42,7 +42,7 @@ TIMEOUT_MS: Final = 30_000
 """How long a marker may take to be committed. It is the default of Kafka's `request.timeout.ms`."""
 
 
-def handle(broker: Parts, call: Call, request: WriteTxnMarkersRequest, turn: Turn) -> None:
+def handle(broker: BrokerContext, call: Call, request: WriteTxnMarkersRequest, turn: Turn) -> None:
     response = WriteTxnMarkersResponse(markers=[])
     delayed = DelayedResults(broker.deadlines, call, response, {})
     for marker in request.markers:
@@ -63,10 +63,10 @@ def handle(broker: Parts, call: Call, request: WriteTxnMarkersRequest, turn: Tur
 
 
 def _write(
-    broker: Parts, topic: str, partition: int, marker: WritableTxnMarker, turn: Turn
+    broker: BrokerContext, topic: str, partition: int, marker: WritableTxnMarker, turn: Turn
 ) -> tuple[LeaderState, int]:
     """Append a marker. Returns the partition's leader, and the offset after the marker."""
-    replica, leader = leadership.lead(broker.known, topic, partition, NO_EPOCH)
+    replica, leader = leadership.lead(broker.state, topic, partition, NO_EPOCH)
     if not leader.has_enough_replicas:
         raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
     groups = broker.groups.shards[partition] if topic == OFFSETS_TOPIC else None
@@ -83,7 +83,7 @@ def _write(
         turn, batch, leader.leader_epoch, marker.transaction_version
     )
     end_offset = appended.last_offset + 1
-    broker.unsettled.staged(replica, appended.base_offset, end_offset, batch)
+    broker.pending_work.staged(replica, appended.base_offset, end_offset, batch)
     if groups is not None:
         groups.end_transaction(
             marker.producer_id, appended.last_offset, commits=marker.transaction_result

@@ -14,7 +14,7 @@ from kcluster.wire.error_answers import name_of
 from kcluster.wire.message import Message, Struct
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.refusals import Refusals
     from kcluster.core.turn import Turn
 
@@ -22,14 +22,14 @@ _CONFIG_TYPES: Final = {TOPIC_RESOURCE: Resource.TOPIC, GROUP_RESOURCE: Resource
 """The types of resources with configs. All others belong to the cluster."""
 
 
-class ClientRights:
-    def __init__(self, known: Known, authorizer: Authorizer, client: Client) -> None:
-        self._known = known
+class ClientAuthorization:
+    def __init__(self, state: BrokerState, authorizer: Authorizer, client: Client) -> None:
+        self._state = state
         self._authorizer = authorizer
         self._client = client
 
     def may(self, operation: Operation, resource: Resource, name: str) -> bool:
-        acls = self._known.image.acls
+        acls = self._state.image.acls
         return self._authorizer.allows(acls, self._client, operation, resource, name)
 
     def has(self, need: Need, name: str) -> bool:
@@ -40,7 +40,7 @@ class ClientRights:
         if need.resource == Resource.CLUSTER:
             return self.may(need.operation, Resource.CLUSTER, CLUSTER_NAME)
         if not need.field:
-            acls = self._known.image.acls
+            acls = self._state.image.acls
             return self._authorizer.allows_any(acls, self._client, need.operation, need.resource)
         return self.may(need.operation, need.resource, name)
 
@@ -54,7 +54,7 @@ class ClientRights:
             operation, resource = need.instead, Resource.CLUSTER
         if resource == Resource.CLUSTER:
             name = CLUSTER_NAME
-        acls = self._known.image.acls
+        acls = self._state.image.acls
         acl = self._authorizer.decide(acls, self._client, operation, resource, name).acl
         cause = "no ACL allows it" if acl is None else f"denied by the ACL {acl}"
         refusals.denial(self._client.user, operation.name, resource.name, name, cause, turn)
@@ -71,7 +71,7 @@ class ClientRights:
         if name is None or (need.only_new and not self._creates(request, name)):
             return False
         if need.only_missing and (
-            name in self._known.image.topics
+            name in self._state.image.topics
             or not self.may(Operation.DESCRIBE, need.resource, name)
         ):
             return False
@@ -93,7 +93,7 @@ class ClientRights:
         if name:
             return name
         topic_id = getattr(thing, "topic_id", ZERO_TOPIC_ID)
-        return self._known.image.topic_names.get(topic_id) if topic_id != ZERO_TOPIC_ID else name
+        return self._state.image.topic_names.get(topic_id) if topic_id != ZERO_TOPIC_ID else name
 
     def put_name(self, thing: Any) -> None:
         """Name a topic that a request means by its id, if the client may describe it."""
@@ -104,9 +104,9 @@ class ClientRights:
     def _creates(self, request: Any, name: str) -> bool:
         """Whether a Metadata request would create this topic."""
         return (
-            name not in self._known.image.topics
+            name not in self._state.image.topics
             and request.allow_auto_topic_creation
-            and self._known.settings.bool("auto.create.topics.enable")
+            and self._state.settings.bool("auto.create.topics.enable")
         )
 
 

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from kcluster.core.broker.permitted_operations import NOT_ASKED
-from kcluster.core.broker.rights.client import ClientRights
+from kcluster.core.broker.rights.client import ClientAuthorization
 from kcluster.core.broker.rights.needs import NEEDS, READS_SHARED, Need, Needs
 from kcluster.core.metadata.acls import Authorizer, Client
 from kcluster.core.refusals import Refusals
@@ -53,7 +53,7 @@ from kcluster.wire.plan import Field, fields_of
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import Known
+    from kcluster.core.broker.known import BrokerState
     from kcluster.core.turn import Turn
 
 REPORTED_MAX: Final = 10
@@ -73,13 +73,13 @@ _OPERATIONS: Final = {
 """Fields of responses that say what the client may do, and with what (KIP-430)."""
 
 
-class Rights:
-    def __init__(self, known: Known) -> None:
-        self._known = known
+class Authorization:
+    def __init__(self, state: BrokerState) -> None:
+        self._state = state
         self._refusals = Refusals()
         self._authorizer = Authorizer(
-            known.settings.text("super.users"),
-            known.settings.bool("allow.everyone.if.no.acl.found"),
+            state.settings.text("super.users"),
+            state.settings.bool("allow.everyone.if.no.acl.found"),
         )
 
     def begin(self, call: Call, request: Message, turn: Turn) -> Message | None:
@@ -107,7 +107,7 @@ class Rights:
                     )
                     _answer(call, request, answer, turn)
                     return None
-        rest, refused = request, Refused()
+        rest, refused = request, DeniedParts()
         for need in asked:
             lacks = functools.partial(client.lacks, need, request)
             if _is_list(type(request), need.field) and any(map(lacks, things_in(rest, need.field))):
@@ -154,12 +154,12 @@ class Rights:
 
         return allows
 
-    def _client(self, connection: Connection) -> ClientRights:
+    def _client(self, connection: Connection) -> ClientAuthorization:
         address = Client(connection.user, connection.origin.client)
-        return ClientRights(self._known, self._authorizer, address)
+        return ClientAuthorization(self._state, self._authorizer, address)
 
-    def _visible(self, client: ClientRights) -> list[TopicRequest]:
-        topics = self._known.image.topics
+    def _visible(self, client: ClientAuthorization) -> list[TopicRequest]:
+        topics = self._state.image.topics
         return [
             TopicRequest(name=name)
             for name in topics
@@ -167,7 +167,7 @@ class Rights:
         ]
 
 
-class Refused:
+class DeniedParts:
     """The answers for those things in a request that the handler does not get."""
 
     def __init__(self) -> None:
@@ -211,7 +211,7 @@ class Refused:
 class Restriction:
     """What becomes of the response to a request that was not refused as a whole."""
 
-    def __init__(self, client: ClientRights, needs: Needs, refused: Refused) -> None:
+    def __init__(self, client: ClientAuthorization, needs: Needs, refused: DeniedParts) -> None:
         self._client = client
         self._needs = needs
         self._refused = refused
@@ -309,7 +309,7 @@ def _answer(call: Call, request: Message, response: Message, turn: Turn) -> None
 def _is_needed(need: Need, request: Message, version: int) -> bool:
     """Whether a request in this version needs the right at all."""
     if need is READS_SHARED:
-        return False  # the handler checks it, with `Rights.may_read`
+        return False  # the handler checks it, with `Authorization.may_read`
     field = _field_of(type(request), need.field)
     if field is not None and (
         version not in field.versions or getattr(request, field.name) is None

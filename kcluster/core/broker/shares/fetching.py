@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
-class Outcome(NamedTuple):
+class ShareFetchResult(NamedTuple):
     deliveries: dict[Part, Delivery]
     errors: dict[Part, ApiError]
     acknowledged: Results
@@ -45,7 +45,7 @@ class DelayedShareFetch(Waiter):
     _wanted: Wanted
     _min_bytes: int
     _may_read: Callable[[str], bool]
-    _respond: Callable[[Turn, Outcome], None]
+    _respond: Callable[[Turn, ShareFetchResult], None]
     _arrived: int = 0
     _acknowledged: Results | None = None
     _watched: set[SharePartition] = msgspec.field(default_factory=set)
@@ -74,7 +74,7 @@ class DelayedShareFetch(Waiter):
         self.hurry()
 
     def wake(self) -> None:
-        self._shares.context.unsettled.wake(self)
+        self._shares.context.pending_work.wake(self)
 
     def retry(self, turn: Turn) -> None:
         if self._is_done:
@@ -93,7 +93,7 @@ class DelayedShareFetch(Waiter):
         )
         if deliveries or errors or is_urgent:
             self._end()
-            self._respond(turn, Outcome(deliveries, errors, self._acknowledged))
+            self._respond(turn, ShareFetchResult(deliveries, errors, self._acknowledged))
 
     def _look(
         self, turn: Turn, errors: dict[Part, ApiError]
@@ -106,12 +106,12 @@ class DelayedShareFetch(Waiter):
         is_confirming = False
         # The connection of a fetch may end before the one that has opened its session.
         is_connected = self._call in self._call.connection.calls
-        if session.fetch is not self or not is_connected or not shares.known.may_serve:
+        if session.fetch is not self or not is_connected or not shares.state.may_serve:
             return ready, is_confirming
         missing = self._wanted.records
-        for part, known in session.partitions.items():
-            if known is not None and known.is_quiet(turn, wants_records=missing > 0):
-                self._watch(known)
+        for part, cached in session.partitions.items():
+            if cached is not None and cached.is_quiet(turn, wants_records=missing > 0):
+                self._watch(cached)
                 continue
             try:
                 replica = shares.led(part, self._may_read)
@@ -121,7 +121,7 @@ class DelayedShareFetch(Waiter):
                 errors[part] = error
                 continue
             except CorruptLogError as error:
-                errors[part] = self._shares.context.unsettled.damaged(replica, error)
+                errors[part] = self._shares.context.pending_work.damaged(replica, error)
                 continue
             self._watch(partition)
             if partition.is_confirmed(self._arrived):
@@ -171,7 +171,7 @@ class DelayedShareFetch(Waiter):
             try:
                 delivery = partition.acquire(session, free, wanted, turn)
             except CorruptLogError as error:
-                errors[part] = self._shares.context.unsettled.damaged(partition.replica, error)
+                errors[part] = self._shares.context.pending_work.damaged(partition.replica, error)
                 continue
             if delivery.records:
                 deliveries[part] = delivery

@@ -40,7 +40,7 @@ from kcluster.core.broker.shares.in_flight import (
 from kcluster.core.broker.shares.selection import Wanted, select
 from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
-from kcluster.core.frequency import Frequency
+from kcluster.core.frequency import EventRateLimit
 from kcluster.core.log import ages
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
@@ -52,7 +52,7 @@ from kcluster.wire.share_state_records import NO_START, DeliveryState, ShareSnap
 
 if TYPE_CHECKING:
     from kcluster.core.broker.shares.state_topic import StateTopic
-    from kcluster.core.broker.unsettled import Retried, Unsettled
+    from kcluster.core.broker.unsettled import PendingWork, Retried
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.replication.replica import Replica
@@ -66,7 +66,7 @@ Its group may have been reset while a member was away and kept its session."""
 class Context(msgspec.Struct):
     """What all share-partitions of a broker use."""
 
-    unsettled: Unsettled
+    pending_work: PendingWork
     states: StateTopic
     deadlines: Deadlines
     locks: Deadlines
@@ -78,8 +78,8 @@ class Context(msgspec.Struct):
     """Called when a share-partition has nothing that is not stored, and no member reads it."""
     moments: Iterator[int] = msgspec.field(default_factory=lambda: itertools.count(1))
     """Rising numbers, which order the requests and changes also within one turn."""
-    traced: tuple[Frequency, Frequency] = msgspec.field(
-        default_factory=lambda: (Frequency(), Frequency())
+    traced: tuple[EventRateLimit, EventRateLimit] = msgspec.field(
+        default_factory=lambda: (EventRateLimit(), EventRateLimit())
     )
     """These limit the traces of records that are available again, and of archived ones."""
 
@@ -169,7 +169,7 @@ class SharePartition:
 
     def _wake(self) -> None:
         for fetch in self.fetches:
-            self._context.unsettled.wake(fetch)
+            self._context.pending_work.wake(fetch)
 
     # --- fetching -------------------------------------------------------------------------
 
@@ -227,7 +227,7 @@ class SharePartition:
     def confirm(self, since: int) -> None:
         """Let the coordinator confirm the state after this moment. `fetches` are woken then."""
         self._awaited = max(self._awaited, since, self._doubted)
-        self._context.unsettled.wake(self)
+        self._context.pending_work.wake(self)
 
     def acquire(self, holder: Holder, free: Sequence[Free], wanted: Wanted, turn: Turn) -> Delivery:
         """Lock some of the `free` records for a member. Raises CorruptLogError."""
@@ -401,7 +401,7 @@ class SharePartition:
             self._commits = [each for each in self._commits if each[1].done is not None]
         # A failed read is only repeated for fetches that still wait, and ask for it.
         if self._changed > self._confirmed or (not error and self._awaited > moment):
-            self._context.unsettled.wake(self)
+            self._context.pending_work.wake(self)
         else:
             self._end_if_unused()
         self._wake()

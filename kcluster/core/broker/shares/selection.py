@@ -55,7 +55,7 @@ def select(
     been in flight. Raises CorruptLogError."""
     found = Selection()
     for first, end, deliveries, whole in free:
-        most = few_records(deliveries, max(whole, end - first), settings.delivery_limit)
+        most = limit_redeliveries(deliveries, max(whole, end - first), settings.delivery_limit)
         if most and found.records:
             break
         limit = min(wanted.records, most or wanted.records)
@@ -84,7 +84,7 @@ def select(
     return found
 
 
-def few_records(deliveries: int, count: int, limit: int) -> int:
+def limit_redeliveries(deliveries: int, count: int, limit: int) -> int:
     """How many of `count` records with so many deliveries a fetch gets, with no others of their
     partition; 0 when there is no such limit.
 

@@ -24,8 +24,8 @@ from kcluster.wire.share_commands import Command, Result, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
     from kcluster.wire.monitoring import SharePartitionState
@@ -42,17 +42,17 @@ class Shares:
 
     def __init__(
         self,
-        known: Known,
-        unsettled: Unsettled,
+        state: BrokerState,
+        pending_work: PendingWork,
         deadlines: Deadlines,
         locks: Deadlines,
         states: StateTopic,
     ) -> None:
-        self.known = known
+        self.state = state
         self.states = states
-        timeout_ms = known.settings.int("share.coordinator.write.timeout.ms")
+        timeout_ms = state.settings.int("share.coordinator.write.timeout.ms")
         self.context = Context(
-            unsettled, states, deadlines, locks, timeout_ms, self.settings_of, self._drop
+            pending_work, states, deadlines, locks, timeout_ms, self.settings_of, self._drop
         )
         self.sessions: dict[tuple[str, str], Session] = {}
         """By group id and member id."""
@@ -67,7 +67,7 @@ class Shares:
 
     @property
     def image(self) -> ClusterImage:
-        return self.known.image
+        return self.state.image
 
     def ask_all(
         self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
@@ -75,11 +75,11 @@ class Shares:
         self.states.ask_all(turn, commands, done)
 
     def settings_of(self, group_id: str) -> ShareSettings:
-        own = self.known.image.configs.get((GROUP_RESOURCE, group_id))
+        own = self.state.image.configs.get((GROUP_RESOURCE, group_id))
         name = group_id if own else None
         found = self._settings.get(name)
         if found is None:
-            found = self._settings[name] = settings_of(self.known.settings, own or {})
+            found = self._settings[name] = settings_of(self.state.settings, own or {})
         return found
 
     def settings_changed(self) -> None:
@@ -87,7 +87,7 @@ class Shares:
 
     def check_enabled(self) -> None:
         """Raises ApiError when the feature `share.version` is turned off, as Kafka does."""
-        if not levels(self.known.image.features).get(SHARE_VERSION):
+        if not levels(self.state.image.features).get(SHARE_VERSION):
             text = f"Share groups are turned off: the feature {SHARE_VERSION} has the level 0."
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION, text)
 
@@ -120,7 +120,7 @@ class Shares:
         return session
 
     def _new_session(self, group_id: str, member_id: str, connection: Connection) -> Session:
-        if len(self.sessions) >= self.known.settings.int("group.share.max.share.sessions"):
+        if len(self.sessions) >= self.state.settings.int("group.share.max.share.sessions"):
             raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED)
         session = Session(group_id, member_id, connection.client_id or "")
         self.sessions[group_id, member_id] = session
@@ -182,12 +182,12 @@ class Shares:
         """The replica of a partition. Raises ApiError unless this broker leads it, and `may_read`
         allows the client to read its topic."""
         topic_id, index = part
-        name = self.known.image.topic_names.get(topic_id)
+        name = self.state.image.topic_names.get(topic_id)
         if name is None:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
         if not may_read(name):
             raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-        replica, _ = leadership.lead(self.known, name, index, NO_EPOCH)
+        replica, _ = leadership.lead(self.state, name, index, NO_EPOCH)
         if replica.topic_id != topic_id:
             # It belongs to a deleted topic with the same name.
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)

@@ -26,9 +26,9 @@ from kcluster.wire.share_commands import Command, Initialize, Result, ShareKey
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import Known
-    from kcluster.core.broker.members import Members
-    from kcluster.core.broker.unsettled import Unsettled
+    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.members import Peers
+    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.coordinators.shard import ShardLog
     from kcluster.core.turn import Received, Turn
     from kcluster.wire.messages.create_topics import CreatableTopic
@@ -48,15 +48,15 @@ Queued = list[tuple[Command, OnResult]]
 class StateTopic(CoordinatorTopic[ShareStateShard]):
     def __init__(
         self,
-        known: Known,
-        unsettled: Unsettled,
+        state: BrokerState,
+        pending_work: PendingWork,
         forwards: Forwards,
-        members: Members,
+        peers: Peers,
         deadlines: Deadlines,
         bus_requests: BusRequests,
     ) -> None:
-        super().__init__(known, unsettled, forwards, SHARE_STATE_TOPIC)
-        self._members = members
+        super().__init__(state, pending_work, forwards, SHARE_STATE_TOPIC)
+        self._peers = peers
         self._deadlines = deadlines
         self._bus_requests = bus_requests
         self._queued: dict[int | None, Queued] = {}
@@ -67,12 +67,12 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         """The partition of each share-partition, with the number of partitions of the topic."""
 
     def _new_shard(self, log: ShardLog) -> ShareStateShard:
-        known = self._known
-        timeout_ms = known.settings.int("share.coordinator.write.timeout.ms")
-        return ShareStateShard(log, self._deadlines, timeout_ms, lambda: known.image)
+        state = self._state
+        timeout_ms = state.settings.int("share.coordinator.write.timeout.ms")
+        return ShareStateShard(log, self._deadlines, timeout_ms, lambda: state.image)
 
     def creatable(self) -> CreatableTopic:
-        settings = self._known.settings
+        settings = self._state.settings
         # As in Kafka, the broker's setting accepts values that are too low for a topic.
         segment_bytes = settings.int("share.coordinator.state.topic.segment.bytes")
         return self._creatable(
@@ -103,7 +103,7 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         if place is None and isinstance(command, Initialize):
             self.create(turn)
         self._queued.setdefault(place, []).append((command, done))
-        self._unsettled.wake(self)
+        self._pending_work.wake(self)
 
     def ask_all(
         self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
@@ -128,7 +128,7 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
 
         leader = NO_LEADER
         if place is not None:
-            leader, _ = leadership.current(self._known, self._members, self.name, place)
+            leader, _ = leadership.current(self._state, self._peers, self.name, place)
         if leader == NO_LEADER:
             answered(turn, None)
         else:
@@ -171,7 +171,7 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
 
         place = self._place_of(commands[0].key)
         shard = self.shards.get(place) if place is not None else None
-        if shard is None or not self._known.may_serve:
+        if shard is None or not self._state.may_serve:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
         else:
             shard.serve(turn, lambda later, its: its.carry_out(later, commands, respond), refuse)

@@ -42,9 +42,9 @@ def describe(
 
 
 def _range(each: Range, turn: Turn) -> ShareRange:
-    known = each.first, each.end - 1, each.state.name.lower(), each.count
+    fields = each.first, each.end - 1, each.state.name.lower(), each.count
     if each.lock is None:
-        return ShareRange(*known)
+        return ShareRange(*fields)
     holder = each.lock.holder
     left_ms = max(each.lock.until_ms - turn.now_ms, 0)
-    return ShareRange(*known, holder.member_id, holder.client_id, left_ms)
+    return ShareRange(*fields, holder.member_id, holder.client_id, left_ms)

@@ -25,10 +25,10 @@ def decide(
     context: DecisionContext, request: DeleteTopicsRequest, version: int
 ) -> DeleteTopicsResponse:
     wanted = request.topics if version >= 6 else [_named(name) for name in request.topic_names]
-    meant = [_meant(context, topic) for topic in wanted]
-    times = Counter(id for _, id, _ in meant)
+    resolved = [_resolve_topic(context, topic) for topic in wanted]
+    times = Counter(id for _, id, _ in resolved)
     results = []
-    for topic, (name, id, error) in zip(wanted, meant, strict=True):
+    for topic, (name, id, error) in zip(wanted, resolved, strict=True):
         message = ""
         if not context.settings.bool("delete.topic.enable"):
             # Clients know TOPIC_DELETION_DISABLED from version 3 on.
@@ -63,7 +63,9 @@ def _named(name: str) -> DeleteTopicState:
     return DeleteTopicState(name=name)
 
 
-def _meant(context: DecisionContext, topic: DeleteTopicState) -> tuple[str, bytes, ErrorCode]:
+def _resolve_topic(
+    context: DecisionContext, topic: DeleteTopicState
+) -> tuple[str, bytes, ErrorCode]:
     has_id = topic.topic_id != ZERO_TOPIC_ID
     if (topic.name is not None) == has_id:
         return "", b"", ErrorCode.INVALID_REQUEST

@@ -13,14 +13,14 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.coordinators.groups import rebalance
-from kcluster.core.coordinators.groups.group import Group, Member
+from kcluster.core.coordinators.groups.group import ClassicMember, Group
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import TopicId
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-    from kcluster.core.coordinators.groups.consumer.member import Member as ConsumerMember
+    from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.shard import Done
     from kcluster.core.coordinators.transactions.transaction import Producer
@@ -108,7 +108,9 @@ def commit_in_transaction(
         shard.forget_if_unused(group)
 
 
-def _check(group: Group, member_id: str, instance_id: str | None, generation: int) -> Member | None:
+def _check(
+    group: Group, member_id: str, instance_id: str | None, generation: int
+) -> ClassicMember | None:
     """The member that commits, if the request has to name one. Raises ApiError when it may not
     commit (see the table in `group.py`)."""
     if generation < 0 and group.is_empty:

@@ -94,12 +94,12 @@ class Terms(NamedTuple):
 class MemberShard(Protocol):
     """What members use of the shard of their group."""
 
-    def session_expired(self, member: Member, turn: Turn) -> None: ...
+    def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
 
     def pending_member_expired(self, member: PendingMember, turn: Turn) -> None: ...
 
 
-class Member(Waiter):
+class ClassicMember(Waiter):
     """One member. As a `Waiter`, it has a deadline, at which its session expires."""
 
     shard: MemberShard
@@ -215,7 +215,7 @@ class Group:
         self.protocol: str | None = None
         """The protocol that was chosen for this generation."""
         self.leader: str | None = None
-        self.members: dict[str, Member] = {}
+        self.members: dict[str, ClassicMember] = {}
         """In the order in which they joined."""
         self.static: dict[str, str] = {}
         """{instance id: member id}; invariant: the member is in `members`."""
@@ -291,7 +291,7 @@ class Group:
 
     # --- members --------------------------------------------------------------------------
 
-    def add(self, member: Member) -> None:
+    def add(self, member: ClassicMember) -> None:
         if self.leader is None:
             self.leader = member.id
         self.members[member.id] = member
@@ -299,7 +299,7 @@ class Group:
         if member.instance_id is not None:
             self.static[member.instance_id] = member.id
 
-    def remove(self, member: Member) -> None:
+    def remove(self, member: ClassicMember) -> None:
         del self.members[member.id]
         self._supporters.subtract({name for name, _ in member.protocols})
         self.not_synced.discard(member.id)
@@ -308,7 +308,7 @@ class Group:
         if self.leader == member.id:
             self.leader = next(iter(self.members), None)
 
-    def change_terms(self, member: Member, terms: Terms) -> None:
+    def change_terms(self, member: ClassicMember, terms: Terms) -> None:
         self._supporters.subtract({name for name, _ in member.protocols})
         member.client_id, member.client_host = terms.client_id, terms.client_host
         member.session_timeout_ms = terms.session_timeout_ms
@@ -316,7 +316,7 @@ class Group:
         member.protocols = terms.protocols
         self._supporters.update({name for name, _ in terms.protocols})
 
-    def replace_static(self, instance_id: str, new_id: str) -> Member:
+    def replace_static(self, instance_id: str, new_id: str) -> ClassicMember:
         """Give a static member a new id. It keeps its place in the order of members."""
         old_id = self.static[instance_id]
         member = self.members[old_id]
@@ -329,7 +329,7 @@ class Group:
             self.leader = new_id
         return member
 
-    def find(self, member_id: str, instance_id: str | None) -> Member:
+    def find(self, member_id: str, instance_id: str | None) -> ClassicMember:
         """The member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
         FENCED_INSTANCE_ID when another client uses its instance id now (KIP-345)."""
         if instance_id is not None:
@@ -416,5 +416,5 @@ class Group:
 
     # --- waiting requests -----------------------------------------------------------------
 
-    def waiting_syncs(self) -> Iterable[Member]:
+    def waiting_syncs(self) -> Iterable[ClassicMember]:
         return [member for member in self.members.values() if member.sync is not None]

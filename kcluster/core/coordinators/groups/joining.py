@@ -23,9 +23,9 @@ from kcluster.core.coordinators.groups.consumer import classic, conversion
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
     AnswerJoin,
+    ClassicMember,
     Group,
     GroupState,
-    Member,
     PendingMember,
     Terms,
     add_repetition,
@@ -126,7 +126,7 @@ def _join(
             shard.deadlines.add(turn, request.session_timeout_ms, waiting)
             answer(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
             return
-    member = Member(shard, group, member_id, instance_id, *terms)
+    member = ClassicMember(shard, group, member_id, instance_id, *terms)
     member.join = answer
     member.is_new = True
     group.protocol_type = request.protocol_type

@@ -18,9 +18,9 @@ from kcluster.core import traces
 from kcluster.core.coordinators.groups import records, tracing
 from kcluster.core.coordinators.groups.group import (
     AnswerSync,
+    ClassicMember,
     Group,
     GroupState,
-    Member,
     PendingMember,
     add_repetition,
     is_repeated_too_often,
@@ -100,7 +100,7 @@ def _disarm(shard: GroupTable, group: Group) -> None:
 # --- sessions -----------------------------------------------------------------------------
 
 
-def renew_session(shard: GroupTable, member: Member, turn: Turn) -> None:
+def renew_session(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
     """Begin a new session, because the member has sent a request."""
     member.heard_ms = turn.now_ms
     shard.deadlines.remove(member)
@@ -108,7 +108,7 @@ def renew_session(shard: GroupTable, member: Member, turn: Turn) -> None:
     shard.deadlines.add(turn, silence_ms, member)
 
 
-def session_expired(shard: GroupTable, group: Group, member: Member, turn: Turn) -> None:
+def session_expired(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn) -> None:
     if group.members.get(member.id) is not member:
         return
     if not member.is_new and (member.join is not None or member.sync is not None):
@@ -143,7 +143,7 @@ def abandon(
     group.enter(GroupState.DEAD, turn.wall_ms)
 
 
-def joined(group: Group, member: Member) -> JoinGroupResponse:
+def joined(group: Group, member: ClassicMember) -> JoinGroupResponse:
     """The response to JoinGroup for a member of this generation."""
     members: list[JoinGroupResponseMember] = []
     if member.id == group.leader:
@@ -165,7 +165,7 @@ def joined(group: Group, member: Member) -> JoinGroupResponse:
     )
 
 
-def refuse_join(member: Member, turn: Turn, error: ErrorCode) -> None:
+def refuse_join(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
     answer, member.join = member.join, None
     if answer is not None:
         answer(turn, join_error(error, member.id))
@@ -352,7 +352,7 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
         done(turn, error.code)
 
 
-def _synced(group: Group, member: Member) -> SyncGroupResponse:
+def _synced(group: Group, member: ClassicMember) -> SyncGroupResponse:
     return SyncGroupResponse(
         protocol_type=group.protocol_type,
         protocol_name=group.protocol,
@@ -360,7 +360,7 @@ def _synced(group: Group, member: Member) -> SyncGroupResponse:
     )
 
 
-def answer_sync(member: Member, turn: Turn, error: ErrorCode) -> None:
+def answer_sync(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
     answer, member.sync = member.sync, None
     if answer is not None:
         answer(
@@ -421,7 +421,7 @@ def leave(
     remove(shard, group, member, turn, f"it left: {reason}" if reason else "it left")
 
 
-def remove(shard: GroupTable, group: Group, member: Member, turn: Turn, cause: str) -> None:
+def remove(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn, cause: str) -> None:
     """Remove a member, and rebalance the group."""
     _take_out(shard, group, member, turn)
     rebalance_or_join(shard, group, turn, f"{member.id}: {cause}")
@@ -432,7 +432,7 @@ def remove(shard: GroupTable, group: Group, member: Member, turn: Turn, cause: s
         _write_members(shard, group, turn)
 
 
-def _take_out(shard: GroupTable, group: Group, member: Member, turn: Turn) -> None:
+def _take_out(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn) -> None:
     shard.deadlines.remove(member)
     refuse_join(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
     answer_sync(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from kcluster.core.coordinators.groups.consumer import records as consumer_records
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-from kcluster.core.coordinators.groups.group import Group, GroupState, Member
+from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.wire import consumer_group_records as consumer
 from kcluster.wire.group_records import (
@@ -147,7 +147,7 @@ def _restore(shard: GroupTable, group: Group, value: GroupMetadataValue) -> None
     if value.members:
         group.state = GroupState.STABLE
     for each in value.members:
-        member = Member(
+        member = ClassicMember(
             shard,
             group,
             each.member_id,

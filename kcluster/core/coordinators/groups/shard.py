@@ -19,7 +19,7 @@ from kcluster.core.coordinators.groups.consumer import transitions
 from kcluster.core.coordinators.groups.consumer.clocks import stop_all as stop_clocks
 from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.records import group_tombstones
-from kcluster.core.coordinators.groups.group import Group, GroupState, Member, PendingMember
+from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState, PendingMember
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
 from kcluster.core.coordinators.shard import Done, Phase
@@ -82,7 +82,7 @@ class GroupShard(GroupTable):
 
     # --- groups ---------------------------------------------------------------------------
 
-    def session_expired(self, member: Member, turn: Turn) -> None:
+    def session_expired(self, member: ClassicMember, turn: Turn) -> None:
         rebalance.session_expired(self, member.group, member, turn)
 
     def pending_member_expired(self, member: PendingMember, turn: Turn) -> None:

@@ -12,7 +12,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
-from kcluster.core.coordinators.groups.group import Group, Member, PendingMember
+from kcluster.core.coordinators.groups.group import ClassicMember, Group, PendingMember
 from kcluster.core.coordinators.groups.offsets import Committed, Offsets, TopicAndPartition
 from kcluster.core.coordinators.groups.sessions import Sessions
 from kcluster.core.coordinators.groups.settings import GroupSettings
@@ -68,7 +68,7 @@ class GroupTable(Shard):
     # --- deadlines ------------------------------------------------------------------------
 
     @abstractmethod
-    def session_expired(self, member: Member, turn: Turn) -> None: ...
+    def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
 
     @abstractmethod
     def pending_member_expired(self, member: PendingMember, turn: Turn) -> None: ...

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from kcluster.core.coordinators.groups.group import Group, Member, Protocols
+from kcluster.core.coordinators.groups.group import ClassicMember, Group, Protocols
 from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
@@ -29,12 +29,12 @@ EAGER: Final = frozenset({"range", "roundrobin", "sticky"})
 """With these assignors, members give up all partitions, whichever they name as owned."""
 
 
-def joined(member: Member, turn: Turn) -> None:
+def joined(member: ClassicMember, turn: Turn) -> None:
     handovers_of(member.group).change(turn, member, MemberChange.JOINED)
     member.reads, member.heard_ms = set(), turn.now_ms
 
 
-def joined_again(member: Member, protocols: Protocols, reason: str, turn: Turn) -> None:
+def joined_again(member: ClassicMember, protocols: Protocols, reason: str, turn: Turn) -> None:
     """Call this before the member gets its new `protocols`. `reason` is that of KIP-800."""
     group = member.group
     handovers = handovers_of(group)
@@ -51,7 +51,7 @@ def joined_again(member: Member, protocols: Protocols, reason: str, turn: Turn) 
     _stop(member, turn.now_ms, owned)
 
 
-def came_back(member: Member, turn: Turn) -> None:
+def came_back(member: ClassicMember, turn: Turn) -> None:
     """A static member has restarted. Call this before its session is renewed."""
     waited_ms = turn.now_ms - member.heard_ms
     handovers_of(member.group).change(turn, member, MemberChange.CAME_BACK, "", waited_ms)
@@ -59,13 +59,15 @@ def came_back(member: Member, turn: Turn) -> None:
     member.is_absent = False
 
 
-def absent(member: Member, waited_ms: int, turn: Turn) -> None:
+def absent(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
     """A static member stays in the group, although it has not joined again."""
     handovers_of(member.group).change(turn, member, MemberChange.ABSENT, "", waited_ms)
     _stop(member, min(member.heard_ms, turn.now_ms - waited_ms))
 
 
-def removed(member: Member, kind: str, turn: Turn, reason: str = "", waited_ms: int = -1) -> None:
+def removed(
+    member: ClassicMember, kind: str, turn: Turn, reason: str = "", waited_ms: int = -1
+) -> None:
     """`waited_ms` is the timeout that the member has missed, unless that is its session's."""
     if kind == MemberChange.SESSION_EXPIRED:
         waited_ms = turn.now_ms - member.heard_ms
@@ -101,7 +103,7 @@ def assigned(shard: GroupTable, group: Group, turn: Turn) -> None:
         group.handovers = None
 
 
-def _stop(member: Member, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
+def _stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
     """The member has read until `at_ms`, and goes on only with the partitions `kept`."""
     reads = member.reads
     if reads is None:

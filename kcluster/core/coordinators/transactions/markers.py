@@ -81,7 +81,7 @@ class Markers:
         """Write the markers of a transaction whose outcome is committed to this shard's log."""
         decided = self._decided[id] = Decided(id, transaction)
         self._due[decided] = None
-        self._go_on(turn)
+        self._send_due_markers(turn)
 
     def missing(self, id: str) -> frozenset[TopicPartition] | None:
         """The partitions of a transaction without a marker. None unless it is being ended."""
@@ -99,15 +99,15 @@ class Markers:
     def retry(self, turn: Turn) -> None:
         self._due |= self._later
         self._later.clear()
-        self._go_on(turn)
+        self._send_due_markers(turn)
 
-    def _go_on(self, turn: Turn) -> None:
+    def _send_due_markers(self, turn: Turn) -> None:
         while self._due and self._requests < REQUESTS_MAX:
             decided = next(iter(self._due))
             del self._due[decided]
             self._send_markers(turn, decided)
             if not decided.sent:
-                self._look_at(turn, decided)
+                self._complete_or_retry(turn, decided)
 
     def _send_markers(self, turn: Turn, decided: Decided) -> None:
         """Send the missing markers to those leaders that are known."""
@@ -168,10 +168,10 @@ class Markers:
         decided.sent.difference_update(partitions)
         decided.unsent.update(tp for tp in partitions if tp not in written)
         if not decided.sent:
-            self._look_at(turn, decided)
-        self._go_on(turn)
+            self._complete_or_retry(turn, decided)
+        self._send_due_markers(turn)
 
-    def _look_at(self, turn: Turn, decided: Decided) -> None:
+    def _complete_or_retry(self, turn: Turn, decided: Decided) -> None:
         """All requests for this transaction are answered: complete it, or try again later."""
         if not decided.unsent:
             try:

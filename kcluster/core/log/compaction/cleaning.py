@@ -41,8 +41,8 @@ from kcluster.config import LONG_MAX, LogConfig
 from kcluster.core.log.compaction.cleaned_transactions import CleanedTransactions
 from kcluster.core.log.compaction.job import (
     OUTCOME_FILE,
+    CompactionResult,
     Job,
-    Outcome,
     SegmentGroup,
     Source,
     cleaned_paths,
@@ -88,11 +88,11 @@ def carry_out(files: Files) -> Operations:
     try:
         outcome = yield from clean(job, files)
     except CorruptLogError as error:
-        outcome = Outcome(job.number, damage=str(error))
+        outcome = CompactionResult(job.number, damage=str(error))
     yield Replace(OUTCOME_FILE, encode(outcome), durable=True)
 
 
-def clean(job: Job, files: Files) -> Generator[DiskOperation, None, Outcome]:
+def clean(job: Job, files: Files) -> Generator[DiskOperation, None, CompactionResult]:
     """Raises CorruptLogError when the log is damaged."""
     return (yield from Cleaning(job, files).run())
 
@@ -118,7 +118,7 @@ class Cleaning:
         self.transactions = CleanedTransactions(job.aborted)
         self.markers_removed = 0
 
-    def run(self) -> Generator[DiskOperation, None, Outcome]:
+    def run(self) -> Generator[DiskOperation, None, CompactionResult]:
         self._look()
         sources = [s for s in self.job.sources if s.base_offset < self.mapped_end]
         groups: list[SegmentGroup] = []
@@ -140,7 +140,7 @@ class Cleaning:
                 groups.append(
                     SegmentGroup(bases[0], members[-1].end_offset, output.segment.size, bases)
                 )
-        return Outcome(
+        return CompactionResult(
             self.job.number,
             groups,
             self.mapped_end,

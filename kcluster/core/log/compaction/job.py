@@ -75,7 +75,7 @@ class SegmentGroup(msgspec.Struct, frozen=True):
     """Base offsets of the original segments."""
 
 
-class Outcome(msgspec.Struct, frozen=True):
+class CompactionResult(msgspec.Struct, frozen=True):
     number: int
     groups: list[SegmentGroup] = []
     """The segments to replace. Those without a change are left out."""
@@ -101,7 +101,7 @@ def cleaned_paths(directory: str, base_offset: int) -> tuple[str, str, str]:
     )
 
 
-def encode(value: Job | Outcome) -> bytes:
+def encode(value: Job | CompactionResult) -> bytes:
     return msgspec.msgpack.encode(value)
 
 
@@ -110,9 +110,9 @@ def read_job(files: Files) -> Job:
     return _read(files, JOB_FILE, msgspec.msgpack.Decoder(Job))
 
 
-def read_outcome(files: Files) -> Outcome:
+def read_outcome(files: Files) -> CompactionResult:
     """Raises CorruptLogError when the file is missing or damaged."""
-    return _read(files, OUTCOME_FILE, msgspec.msgpack.Decoder(Outcome))
+    return _read(files, OUTCOME_FILE, msgspec.msgpack.Decoder(CompactionResult))
 
 
 def _read(files: Files, path: str, decoder: msgspec.msgpack.Decoder[T]) -> T:

@@ -19,7 +19,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core import traces
-from kcluster.core.log.compaction.job import CLEANED, SWAP, Outcome, SegmentGroup, cleaned_paths
+from kcluster.core.log.compaction.job import (
+    CLEANED,
+    SWAP,
+    CompactionResult,
+    SegmentGroup,
+    cleaned_paths,
+)
 from kcluster.core.log.retention import DeletionDue
 from kcluster.core.log.segment import DELETED, Segment
 from kcluster.core.turn import Delete, Files, Rename, Synced, Turn
@@ -40,7 +46,9 @@ class Stage(enum.IntEnum):
 
 
 class Swap:
-    def __init__(self, log: LogState, outcome: Outcome, sources: Sequence[Segment]) -> None:
+    def __init__(
+        self, log: LogState, outcome: CompactionResult, sources: Sequence[Segment]
+    ) -> None:
         """`sources` are the original segments."""
         self.stage = Stage.PREPARING
         self.outcome = outcome

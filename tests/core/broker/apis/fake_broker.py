@@ -10,7 +10,7 @@ from typing import Any
 
 from kcluster.config import Settings
 from kcluster.core.broker.connection import Connection
-from kcluster.core.broker.known import Known
+from kcluster.core.broker.known import BrokerState
 from kcluster.core.broker.other_brokers import OtherBrokers
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
@@ -72,9 +72,9 @@ class FakeBroker:
     """The arguments of `Forwards.send`."""
 
     def __post_init__(self) -> None:
-        self.known = Known(1, 101, self.settings, SimDisk())
-        self.known.image = self.image
-        self.members = SimpleNamespace(
+        self.state = BrokerState(1, 101, self.settings, SimDisk())
+        self.state.image = self.image
+        self.peers = SimpleNamespace(
             is_dead=self.dead.__contains__, has_dead=lambda: bool(self.dead)
         )
         self.delayed_answers = SimpleNamespace(add=self._answer_when)

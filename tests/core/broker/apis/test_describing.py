@@ -129,7 +129,7 @@ def test_partitions_are_returned_in_pages_sorted_by_topic_name() -> None:
 
 def test_the_brokers_page_limit_caps_the_clients() -> None:
     broker = two_topics()
-    broker.known.settings = Settings({"max.request.partition.size.limit": "2"})
+    broker.state.settings = Settings({"max.request.partition.size.limit": "2"})
     assert all(len(page) <= 2 for page in pages(broker, ["orders", "clicks"], 2000))
 
 

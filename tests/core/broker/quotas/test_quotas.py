@@ -202,7 +202,7 @@ def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(stage: St
     answer = member.answer()
     assert (answer.error_code, answer.responses) == (0, [])
     assert answer.throttle_time_ms == muted_ms > 0
-    read = member.core.parts.traffic.total().bytes_out
+    read = member.core.context.traffic.total().bytes_out
     waited_ms = 0
     while answer.throttle_time_ms:
         waited_ms += answer.throttle_time_ms
@@ -212,7 +212,7 @@ def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(stage: St
     # Records that were left out do not count. So it waits only because of the first answer.
     assert waited_ms < 14_000
     given = len(bytes(fetched(answer).records))
-    assert member.core.parts.traffic.total().bytes_out == read + given
+    assert member.core.context.traffic.total().bytes_out == read + given
 
 
 def test_a_batch_larger_than_the_whole_quota_is_returned_and_counts(stage: Stage) -> None:
@@ -249,7 +249,7 @@ def test_request_time_throttles_every_api_and_for_one_window_at_most(stage: Stag
     limit(stage, REQUEST_PERCENTAGE, 0.5)
     member = stage[1]
     ticks = iter(range(1, 10**15, 40_000_000))
-    member.core.parts.quotas._stopwatch = ticks.__next__
+    member.core.context.quotas._stopwatch = ticks.__next__
     answers: list[Any] = []
     for _ in range(5):
         member.asks(MetadataRequest(topics=[]), 12)
@@ -275,7 +275,7 @@ def test_clients_without_a_quota_are_not_measured(stage: Stage) -> None:
     member.asks(produce(b"x" * 5000, acks=1), 9)
     assert mutes(member) == [0]
     limit(stage, PRODUCER_BYTE_RATE, None, entity_of(client_id="somebody else"))
-    assert not member.core.parts.quotas.is_active
+    assert not member.core.context.quotas.is_active
 
 
 # --- DescribeClientQuotas ---------------------------------------------------------------------

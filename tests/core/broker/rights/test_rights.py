@@ -143,7 +143,7 @@ def test_a_restarted_broker_has_all_acls_before_it_serves_clients(stage: Stage) 
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member, api: Api) -> None:
-    rights = broker.core.parts.rights
+    rights = broker.core.context.authorization
     assert rights is not None
     allow(stage, *(acl(Operation.ALL, "*", kind, Permission.DENY) for kind in OPERATIONS))
     version = api.versions.high
@@ -310,8 +310,8 @@ def test_a_partly_refused_request_is_not_remembered_as_one_to_repeat(
     broker.asks(two_topics(produce(b"a"), "topic_data"), 9)
     broker.asks(two_topics(fetch(0), "topics"), 12)
     connection = broker.core.connections.of(1)
-    assert not connection.forms
-    assert not connection.fetches
+    assert not connection.produce_templates
+    assert not connection.fetch_templates
 
 
 def test_a_transactional_batch_needs_the_right_for_its_transactional_id(
@@ -584,7 +584,7 @@ def test_configs_are_refused_with_the_error_of_their_resource(stage: Stage, brok
 
 def test_a_broker_without_acls_asks_for_no_rights() -> None:
     stage = Stage()
-    assert stage[1].core.parts.rights is None
+    assert stage[1].core.context.authorization is None
     allow(stage, acl(Operation.ALL, permission=Permission.DENY))
     stage.create([1])
     stage[1].asks(fetch(0, max_wait_ms=0), FetchRequest.KEY + 11)

@@ -76,7 +76,7 @@ class Queue(Groups):
         return Worker(self, name, to, partitions)
 
     def states(self, id: int = 1) -> dict[ShareKey, Any]:
-        return self.stage[id].core.parts.shares.states.shards[0].states
+        return self.stage[id].core.context.shares.states.shards[0].states
 
     def stored(self, id: int = 1) -> tuple[int, list[tuple[int, int, int, int]]]:
         """The start offset and the batches that the share coordinator has of partition 0."""

@@ -265,7 +265,7 @@ def test_a_member_may_acknowledge_records_of_a_partition_that_it_has_forgotten()
     worker.fetch(max_records=1)
     assert worker.fetch(topics=[], forgotten_topics_data=[ForgottenTopic(ORDERS, [0])]) == []
     assert worker.acknowledge((0, 0, ACCEPT)) == NONE
-    assert not list(queue.stage[1].core.parts.shares.all_partitions())
+    assert not list(queue.stage[1].core.context.shares.all_partitions())
 
 
 def test_a_session_needs_the_next_epoch() -> None:
@@ -346,7 +346,7 @@ def test_markers_are_skipped_and_aborted_records_if_wanted(isolation: str, expec
         broker.log.append_own(broker.turn, bytearray(data), 0)
         if commits is not None:
             broker.log.append_marker(broker.turn, build_marker(Marker(commits, 0), id, 0, 0), 0, 1)
-    broker.core.unsettled.mark_dirty(broker.replica)
+    broker.core.pending_work.mark_dirty(broker.replica)
     broker.run()
     assert queue.worker().fetch() == expected
 

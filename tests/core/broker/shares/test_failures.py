@@ -159,4 +159,4 @@ def test_a_group_that_does_not_exist_gets_no_records_and_no_state() -> None:
     worker.hang_up()
     queue.stage.wait(100)
     assert not queue.states()
-    assert not list(queue.stage[1].core.parts.shares.all_partitions())
+    assert not list(queue.stage[1].core.context.shares.all_partitions())

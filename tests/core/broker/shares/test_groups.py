@@ -243,5 +243,5 @@ def test_share_settings_that_earlier_releases_ignored_keep_a_broker_working() ->
     assert not start.refused
     queue = Queue(settings={name.replace(".", "_"): text for name, text in start.options.items()})
     queue.join()
-    configs = queue.stage[1].core.parts.shares.states.creatable().configs
+    configs = queue.stage[1].core.context.shares.states.creatable().configs
     assert {each.name: each.value for each in configs}["segment.bytes"] == "1048576"

@@ -20,7 +20,11 @@ import msgspec
 from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
 from kcluster.core.coordinators.groups.consumer.draft import Draft
 from kcluster.core.coordinators.groups.consumer.group import ClockKind, ConsumerGroup
-from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, Member, MemberState
+from kcluster.core.coordinators.groups.consumer.member import (
+    ClassicTerms,
+    ConsumerMember,
+    MemberState,
+)
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import Terms, join_error
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
@@ -110,7 +114,7 @@ def _subscription(metadata: bytes) -> Subscription:
 
 def _find(
     draft: Draft, request: JoinGroupRequest, member_id: str, subscription: Subscription
-) -> Member:
+) -> ConsumerMember:
     """The member that sends JoinGroup, existing or new. Raises ApiError."""
     group, instance_id = draft.group, request.group_instance_id
     if instance_id is None:
@@ -121,13 +125,13 @@ def _find(
                 ErrorCode.UNKNOWN_MEMBER_ID,
                 f"Group {group.id} has no member {member_id}, so it cannot own partitions.",
             )
-        return group.members.get(member_id) or Member(member_id)
+        return group.members.get(member_id) or ConsumerMember(member_id)
     if not request.member_id:
         return transitions.static_member(draft, member_id, instance_id, is_classic=True)
     return group.find(member_id, instance_id)
 
 
-def _classic(group: ConsumerGroup, member_id: str, instance_id: str | None) -> Member:
+def _classic(group: ConsumerGroup, member_id: str, instance_id: str | None) -> ConsumerMember:
     """The classic member that a request names. Raises ApiError."""
     member = group.find(member_id, instance_id)
     if member.classic is None:
@@ -195,7 +199,7 @@ def heartbeat(
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-def _waits(group: ConsumerGroup, member: Member) -> bool:
+def _waits(group: ConsumerGroup, member: ConsumerMember) -> bool:
     """Whether another member still has a partition of this member's target."""
     target = group.facts.target.get(member.id, frozenset())
     return any(
@@ -203,7 +207,9 @@ def _waits(group: ConsumerGroup, member: Member) -> bool:
     )
 
 
-def _expect_join(shard: GroupShard, group: ConsumerGroup, member: Member, turn: Turn) -> None:
+def _expect_join(
+    shard: GroupShard, group: ConsumerGroup, member: ConsumerMember, turn: Turn
+) -> None:
     wait_ms = member.rebalance_timeout_ms
     clocks.start_if_absent(shard, group, member.id, ClockKind.JOIN, wait_ms, turn)
 
@@ -217,7 +223,7 @@ def leave(
 ) -> None:
     """Remove members. `answer` gets the result for each of them when that is committed. Raises
     ApiError when none was removed."""
-    leaving: dict[str, Member] = {}
+    leaving: dict[str, ConsumerMember] = {}
     outcomes: list[MemberResponse] = []
     for identity in identities:
         outcome = MemberResponse(

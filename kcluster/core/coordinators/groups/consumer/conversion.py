@@ -27,7 +27,7 @@ from kcluster.core.coordinators.groups import records as classic_records
 from kcluster.core.coordinators.groups.consumer import clocks
 from kcluster.core.coordinators.groups.consumer.draft import Draft
 from kcluster.core.coordinators.groups.consumer.group import ClockKind, ConsumerGroup
-from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, Member, Part
+from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, ConsumerMember, Part
 from kcluster.core.coordinators.groups.consumer.records import (
     current_entry,
     epoch_entry,
@@ -36,8 +36,7 @@ from kcluster.core.coordinators.groups.consumer.records import (
     target_entry,
     target_epoch_entry,
 )
-from kcluster.core.coordinators.groups.group import Group, GroupState
-from kcluster.core.coordinators.groups.group import Member as ClassicMember
+from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
 from kcluster.core.coordinators.groups.handovers import handovers_of
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.model import TopicId, TopicPartition
@@ -133,7 +132,7 @@ def _take_over(draft: Draft, classic: Group, turn: Turn) -> None:
 
 def _converted(
     member: ClassicMember, classic: Group, image: ClusterImage, taken: set[Part]
-) -> Member:
+) -> ConsumerMember:
     """A member of a classic group as one of a consumer group. Raises RemoteProtocolError when its
     metadata is malformed, and ApiError when the group depends on the assignor of its members."""
     if user_data_of(member.assignment):
@@ -147,7 +146,7 @@ def _converted(
     owned = decode_assignment(member.assignment) or subscription.owned
     parts = sorted(parts_of(owned, image) - taken)
     taken.update(parts)
-    return Member(
+    return ConsumerMember(
         member.id,
         member.instance_id,
         None,
@@ -229,7 +228,7 @@ def downgrade(
 
 
 def _reverted(
-    shard: GroupTable, classic: Group, member: Member, image: ClusterImage
+    shard: GroupTable, classic: Group, member: ConsumerMember, image: ClusterImage
 ) -> ClassicMember:
     assert member.classic is not None
     reverted = ClassicMember(

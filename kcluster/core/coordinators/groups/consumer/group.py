@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from kcluster.core.coordinators.groups.consumer.member import Member, MemberState, Part
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
 from kcluster.core.coordinators.groups.handovers import Handovers
 from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
 from kcluster.core.purgatory import Waiter
@@ -102,7 +102,7 @@ class Facts(msgspec.Struct):
     epoch: int = 0
     metadata_hash: int = 0
     assignment_epoch: int = NO_EPOCH
-    members: dict[str, Member] = {}
+    members: dict[str, ConsumerMember] = {}
     """In the order in which they joined."""
     static: dict[str, str] = {}
     """{instance id: member id}"""
@@ -158,7 +158,7 @@ class ConsumerGroup:
         return self.facts.assignment_epoch
 
     @property
-    def members(self) -> dict[str, Member]:
+    def members(self) -> dict[str, ConsumerMember]:
         return self.facts.members
 
     @property
@@ -190,7 +190,7 @@ class ConsumerGroup:
 
     # --- members --------------------------------------------------------------------------
 
-    def find(self, member_id: str, instance_id: str | None = None) -> Member:
+    def find(self, member_id: str, instance_id: str | None = None) -> ConsumerMember:
         """The member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
         FENCED_INSTANCE_ID when another client uses its instance id now (KIP-345)."""
         if instance_id is not None:
@@ -213,7 +213,7 @@ class ConsumerGroup:
             )
         return member
 
-    def topics_of(self, member: Member) -> Iterable[str]:
+    def topics_of(self, member: ConsumerMember) -> Iterable[str]:
         """The topics that a member subscribes to, by name or by pattern."""
         resolved = self.facts.patterns.get(member.pattern) if member.pattern else None
         return {*member.topics, *(resolved.topics if resolved is not None else ())}
@@ -243,7 +243,7 @@ class ConsumerGroup:
     # --- classic members ------------------------------------------------------------------
 
     @property
-    def classic_members(self) -> list[Member]:
+    def classic_members(self) -> list[ConsumerMember]:
         return [member for member in self.facts.members.values() if member.classic is not None]
 
     def supports_classic(self, protocol_type: str, protocols: Iterable[str]) -> bool:
@@ -260,7 +260,7 @@ class ConsumerGroup:
 
     # --- replay ---------------------------------------------------------------------------
 
-    def put_member(self, member: Member) -> None:
+    def put_member(self, member: ConsumerMember) -> None:
         facts = self.facts
         old = facts.members.get(member.id)
         facts.members[member.id] = member
@@ -295,7 +295,7 @@ class ConsumerGroup:
                 )
             )
 
-    def _let_go(self, member: Member) -> None:
+    def _let_go(self, member: ConsumerMember) -> None:
         holders = self.facts.holders
         for part in (*member.assigned, *member.revoking):
             if holders.get(part) == member.id:

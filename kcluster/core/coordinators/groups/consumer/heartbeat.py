@@ -26,7 +26,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
     LEAVES,
     LEAVES_FOR_A_WHILE,
-    Member,
+    ConsumerMember,
     Part,
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
@@ -171,19 +171,19 @@ def _find(
     request: ConsumerGroupHeartbeatRequest,
     member_id: str,
     owned: Collection[Part] | None,
-) -> Member:
+) -> ConsumerMember:
     """The member that sends the request, existing or new. Raises ApiError."""
     group, instance_id = draft.group, request.instance_id
     if request.member_epoch == JOINS:
         if instance_id is not None:
             return transitions.static_member(draft, member_id, instance_id, is_classic=False)
-        return group.members.get(member_id) or Member(member_id)
+        return group.members.get(member_id) or ConsumerMember(member_id)
     member = group.find(member_id, instance_id)
     check_epoch(member, request.member_epoch, owned)
     return member
 
 
-def check_epoch(member: Member, epoch: int, owned: Collection[Part] | None) -> None:
+def check_epoch(member: ConsumerMember, epoch: int, owned: Collection[Part] | None) -> None:
     """Raises ApiError with FENCED_MEMBER_EPOCH. The previous epoch is accepted when the member owns
     only assigned partitions, because the answer with its current epoch may have been lost."""
     if epoch > member.epoch:
@@ -196,7 +196,7 @@ def check_epoch(member: Member, epoch: int, owned: Collection[Part] | None) -> N
         raise _fenced("smaller", epoch, member)
 
 
-def _fenced(how: str, epoch: int, member: Member) -> ApiError:
+def _fenced(how: str, epoch: int, member: ConsumerMember) -> ApiError:
     return ApiError(
         ErrorCode.FENCED_MEMBER_EPOCH,
         f"The consumer group member has a {how} member epoch ({epoch}) than the one known by the "
@@ -206,8 +206,8 @@ def _fenced(how: str, epoch: int, member: Member) -> ApiError:
 
 
 def _said(
-    member: Member, request: ConsumerGroupHeartbeatRequest, client_id: str, client_host: str
-) -> Member:
+    member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, client_id: str, client_host: str
+) -> ConsumerMember:
     """The member with the properties that the request changes."""
     names = request.subscribed_topic_names
     timeout_ms = request.rebalance_timeout_ms

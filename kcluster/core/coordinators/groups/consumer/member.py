@@ -56,7 +56,7 @@ class ClassicTerms(msgspec.Struct, frozen=True):
     """(name, metadata) in the order of the member's preference."""
 
 
-class Member(msgspec.Struct, frozen=True):
+class ConsumerMember(msgspec.Struct, frozen=True):
     id: str
     instance_id: str | None = None
     rack_id: str | None = None

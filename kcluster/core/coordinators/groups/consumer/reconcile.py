@@ -16,17 +16,17 @@ from collections.abc import Callable, Collection, Iterable
 
 import msgspec
 
-from kcluster.core.coordinators.groups.consumer.member import Member, MemberState, Part
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
 from kcluster.errors import ApiError, ErrorCode
 
 
 def reconcile(
-    member: Member,
+    member: ConsumerMember,
     target_epoch: int,
     target: frozenset[Part],
     is_free: Callable[[Part], bool],
     owned: Collection[Part] | None,
-) -> Member:
+) -> ConsumerMember:
     """The member after this step. `owned` has the partitions that it says it owns, or is None when
     its request does not say. `is_free` returns whether no other member has a partition. Raises
     ApiError with FENCED_MEMBER_EPOCH."""
@@ -64,8 +64,12 @@ def _owns_any(owned: Collection[Part] | None, parts: Iterable[Part]) -> bool:
 
 
 def _moved(
-    member: Member, epoch: int, state: MemberState, assigned: dict[Part, int], lost: dict[Part, int]
-) -> Member:
+    member: ConsumerMember,
+    epoch: int,
+    state: MemberState,
+    assigned: dict[Part, int],
+    lost: dict[Part, int],
+) -> ConsumerMember:
     return msgspec.structs.replace(
         member,
         epoch=epoch,

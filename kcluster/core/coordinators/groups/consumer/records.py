@@ -14,8 +14,8 @@ import msgspec
 from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH, ConsumerGroup, Resolved
 from kcluster.core.coordinators.groups.consumer.member import (
     ClassicTerms,
+    ConsumerMember,
     Held,
-    Member,
     MemberState,
     Part,
 )
@@ -37,7 +37,7 @@ def epoch_entry(group_id: str, epoch: int, metadata_hash: int) -> Entry:
     )
 
 
-def member_entry(group_id: str, member: Member) -> Entry:
+def member_entry(group_id: str, member: ConsumerMember) -> Entry:
     classic = member.classic
     return (
         wire.ConsumerGroupMemberMetadataKey(group_id, member.id),
@@ -76,7 +76,7 @@ def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry
     )
 
 
-def current_entry(group_id: str, member: Member) -> Entry:
+def current_entry(group_id: str, member: ConsumerMember) -> Entry:
     return (
         wire.ConsumerGroupCurrentMemberAssignmentKey(group_id, member.id),
         wire.ConsumerGroupCurrentMemberAssignmentValue(
@@ -186,11 +186,13 @@ def replay(group: ConsumerGroup, key: wire.Key, value: wire.Value | None) -> Non
                 )
 
 
-def _known(group: ConsumerGroup, member_id: str) -> Member:
-    return group.facts.members.get(member_id) or Member(member_id)
+def _known(group: ConsumerGroup, member_id: str) -> ConsumerMember:
+    return group.facts.members.get(member_id) or ConsumerMember(member_id)
 
 
-def _introduced(member: Member, said: wire.ConsumerGroupMemberMetadataValue) -> Member:
+def _introduced(
+    member: ConsumerMember, said: wire.ConsumerGroupMemberMetadataValue
+) -> ConsumerMember:
     classic = said.classic_member_metadata
     return msgspec.structs.replace(
         member,
@@ -211,7 +213,9 @@ def _introduced(member: Member, said: wire.ConsumerGroupMemberMetadataValue) -> 
     )
 
 
-def _standing(member: Member, stands: wire.ConsumerGroupCurrentMemberAssignmentValue) -> Member:
+def _standing(
+    member: ConsumerMember, stands: wire.ConsumerGroupCurrentMemberAssignmentValue
+) -> ConsumerMember:
     return msgspec.structs.replace(
         member,
         epoch=stands.member_epoch,

@@ -15,7 +15,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     ConsumerGroup,
     ConsumerGroupState,
 )
-from kcluster.core.coordinators.groups.consumer.member import JOINS, Member, Part
+from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember, Part
 from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
 from kcluster.core.traces import MemberChange
 
@@ -33,7 +33,7 @@ MISSED: Final = {
 its own then follows a colon."""
 
 
-def subscribed(group: ConsumerGroup, member: Member, turn: Turn, *, is_new: bool) -> None:
+def subscribed(group: ConsumerGroup, member: ConsumerMember, turn: Turn, *, is_new: bool) -> None:
     if is_new:
         handovers_of(group).change(turn, member, MemberChange.JOINED)
     else:
@@ -42,7 +42,11 @@ def subscribed(group: ConsumerGroup, member: Member, turn: Turn, *, is_new: bool
 
 
 def moved(
-    shard: GroupTable, group: ConsumerGroup, before: Member, member: Member, turn: Turn
+    shard: GroupTable,
+    group: ConsumerGroup,
+    before: ConsumerMember,
+    member: ConsumerMember,
+    turn: Turn,
 ) -> None:
     """A member has moved one step towards its target."""
     had = set() if before.epoch == JOINS else set(before.assigned)
@@ -52,12 +56,12 @@ def moved(
     settle_if_over(shard, group, turn)
 
 
-def went_away(shard: GroupTable, group: ConsumerGroup, member: Member, turn: Turn) -> None:
+def went_away(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn) -> None:
     handovers_of(group).change(turn, member, MemberChange.WENT_AWAY)
     _stop(shard, group, member, member.assigned, turn.now_ms)
 
 
-def came_back(shard: GroupTable, group: ConsumerGroup, old: Member, turn: Turn) -> None:
+def came_back(shard: GroupTable, group: ConsumerGroup, old: ConsumerMember, turn: Turn) -> None:
     """A static member has taken the place of `old`."""
     heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
     waited_ms = -1 if old.is_away else turn.now_ms - heard_ms
@@ -66,7 +70,11 @@ def came_back(shard: GroupTable, group: ConsumerGroup, old: Member, turn: Turn) 
 
 
 def removed(
-    shard: GroupTable, group: ConsumerGroup, members: Iterable[Member], cause: str, turn: Turn
+    shard: GroupTable,
+    group: ConsumerGroup,
+    members: Iterable[ConsumerMember],
+    cause: str,
+    turn: Turn,
 ) -> None:
     reason = cause.partition(": ")[2]
     left = MemberChange.POLLED_TOO_LATE if is_poll_timeout(reason) else MemberChange.LEFT
@@ -88,6 +96,10 @@ def settle_if_over(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
 
 
 def _stop(
-    shard: GroupTable, group: ConsumerGroup, member: Member, parts: Iterable[Part], at_ms: int
+    shard: GroupTable,
+    group: ConsumerGroup,
+    member: ConsumerMember,
+    parts: Iterable[Part],
+    at_ms: int,
 ) -> None:
     handovers_of(group).stop(member, partitions_of(parts, shard.image()), at_ms)

@@ -29,7 +29,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     Resolved,
     metadata_hash,
 )
-from kcluster.core.coordinators.groups.consumer.member import Member, MemberState, Part
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
 from kcluster.core.coordinators.groups.consumer.records import (
     current_entry,
@@ -65,13 +65,15 @@ def check_room(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
         )
 
 
-def static_member(draft: Draft, member_id: str, instance_id: str, *, is_classic: bool) -> Member:
+def static_member(
+    draft: Draft, member_id: str, instance_id: str, *, is_classic: bool
+) -> ConsumerMember:
     """The static member that joins. If its instance id is known, it replaces the former member.
     Raises ApiError with UNRELEASED_INSTANCE_ID when that is still in the group."""
     group = draft.group
     old_id = group.facts.static.get(instance_id)
     if old_id is None:
-        return Member(member_id, instance_id)
+        return ConsumerMember(member_id, instance_id)
     old = group.members[old_id]
     if not is_classic and old.classic is None and not old.is_away:
         raise ApiError(
@@ -98,12 +100,12 @@ def static_member(draft: Draft, member_id: str, instance_id: str, *, is_classic:
 
 def advance_group(
     draft: Draft,
-    before: Member,
-    said: Member,
+    before: ConsumerMember,
+    said: ConsumerMember,
     owned: Collection[Part] | None,
     turn: Turn,
     sees: patterns.Sees = None,
-) -> Member:
+) -> ConsumerMember:
     """Apply a member's request, and advance the group. Returns the new state of the member. `said`
     has its new properties, and `before` the old ones. Raises ApiError.
 
@@ -202,7 +204,9 @@ def _assign(draft: Draft, turn: Turn) -> None:
 # --- time ---------------------------------------------------------------------------------
 
 
-def renew_session(shard: GroupTable, group: ConsumerGroup, member: Member, turn: Turn) -> None:
+def renew_session(
+    shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn
+) -> None:
     """Begin a new session, because the member has sent a request."""
     group.heard_ms[member.id] = turn.now_ms
     session_ms = shard.settings.session_timeout_of(group.id)
@@ -211,7 +215,7 @@ def renew_session(shard: GroupTable, group: ConsumerGroup, member: Member, turn:
     clocks.start(shard, group, member.id, ClockKind.SESSION, session_ms, turn)
 
 
-def _watch(shard: GroupTable, group: ConsumerGroup, member: Member, turn: Turn) -> None:
+def _watch(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn) -> None:
     """Limit the time for giving up partitions. Classic members have other deadlines."""
     if member.classic is not None:
         return
@@ -255,7 +259,7 @@ def deadline_missed(shard: GroupTable, clock: Clock, turn: Turn) -> None:
 def fence(
     shard: GroupTable,
     group: ConsumerGroup,
-    members: Iterable[Member],
+    members: Iterable[ConsumerMember],
     turn: Turn,
     cause: str,
     done: Callable[[Turn, ErrorCode], None] | None = None,
