@@ -78,7 +78,7 @@ def _takes_a_death_for_any(was: Any) -> Any:
 
 
 def _answers_at_once(was: Any) -> Any:
-    def answer(self: Any, target: int, message: Any, payload: Any) -> Any:
+    def answer(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
         if isinstance(message, bus.Registered | bus.Forwarded):
             return was(self, target, message, payload)
         self.pending.appendleft(PendingAnswer(0, target, message, payload))
