@@ -196,7 +196,7 @@ class Elections:
         for created in self._created.values():
             created.alive &= alive
 
-    def create_answered(self, topic: str, appliers: set[int], now_ms: int) -> None:
+    def create_responded(self, topic: str, appliers: set[int], now_ms: int) -> None:
         """Check a CreateTopics reply without an error. `appliers` are the brokers that have applied
         the new topic, or do not run."""
         created = self._created.get(topic)

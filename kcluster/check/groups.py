@@ -39,7 +39,7 @@ class Owner:
     member: str
     asked: int
     """The moment at which the request was sent."""
-    answered: int
+    responded: int
     """The moment at which the reply arrived."""
 
 
@@ -65,7 +65,7 @@ class Read:
     offset: int
     asked: int
     """The moment at which the request was sent."""
-    answered: int
+    responded: int
     """The moment at which the reply arrived."""
 
 
@@ -99,8 +99,8 @@ class GroupHistory:
         asked: int | None = None,
     ) -> None:
         """`asked` is the moment of the request. It is only needed when groups may be deleted."""
-        answered = self.moment()
-        owner = Owner(member, answered if asked is None else asked, answered)
+        responded = self.moment()
+        owner = Owner(member, responded if asked is None else asked, responded)
         for tp in partitions:
             self.owners.setdefault((group, generation, tp), []).append(owner)
 
@@ -152,7 +152,7 @@ def find(
     yield from ownership.find(history.ownership)
     for place, reads in sorted(history.reads.items()):
         commits = history.commits.get(place, [])
-        for read in sorted(reads, key=lambda each: each.answered):
+        for read in sorted(reads, key=lambda each: each.responded):
             if not _may_be_told(read, commits):
                 yield "lost-commit", f"{place[0]} {place[1]}: {read} after {_newest(read, commits)}"
             _learn(read, commits)
@@ -166,7 +166,7 @@ def _simultaneous(owners: Sequence[Owner], deletions: Sequence[int]) -> set[str]
     between the first of their two requests and the last of the two replies."""
     members: set[str] = set()
     for one, other in combinations(owners, 2):
-        first, last = min(one.asked, other.asked), max(one.answered, other.answered)
+        first, last = min(one.asked, other.asked), max(one.responded, other.responded)
         if one.member != other.member and not any(first < at < last for at in deletions):
             members |= {one.member, other.member}
     return members
@@ -203,7 +203,7 @@ def _possible_commits(read: Read, commits: Sequence[Committed]) -> Iterator[Comm
     for commit in commits:
         if (
             commit.offset == read.offset
-            and commit.asked < read.answered
+            and commit.asked < read.responded
             and not commit.is_refused
             and not any(_rank(later) > _rank(commit) for later in before)
         ):
@@ -219,10 +219,10 @@ def _learn(read: Read, commits: Sequence[Committed]) -> None:
     accepted = [
         commit
         for commit in commits
-        if commit.offset == read.offset and commit.asked < read.answered and not commit.is_refused
+        if commit.offset == read.offset and commit.asked < read.responded and not commit.is_refused
     ]
     if len(accepted) == 1 and accepted[0].acknowledged is None:
-        accepted[0].acknowledged = read.answered
+        accepted[0].acknowledged = read.responded
 
 
 def _rank(commit: Committed) -> tuple[int, int]:

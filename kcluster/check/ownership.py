@@ -40,15 +40,15 @@ class Ownership:
     holds: dict[GroupPartition, list[Hold]] = field(default_factory=dict)
     _held: dict[tuple[GroupPartition, str], Hold] = field(default_factory=dict)
 
-    def given(self, place: GroupPartition, member: str, asked: int, answered: int) -> None:
-        hold = self._held[place, member] = Hold(member, asked, answered)
+    def given(self, place: GroupPartition, member: str, asked: int, responded: int) -> None:
+        hold = self._held[place, member] = Hold(member, asked, responded)
         self.holds.setdefault(place, []).append(hold)
 
-    def claimed(self, place: GroupPartition, member: str, asked: int, answered: int) -> None:
+    def claimed(self, place: GroupPartition, member: str, asked: int, responded: int) -> None:
         """Note that a heartbeat in which `member` claims the partition was accepted."""
         hold = self._held.get((place, member))
         if hold is not None and hold.since <= asked:
-            hold.claims.append((asked, answered))
+            hold.claims.append((asked, responded))
 
     def revoked(self, place: GroupPartition, member: str) -> None:
         self._held.pop((place, member), None)
@@ -60,9 +60,9 @@ def find(ownership: Ownership) -> Iterator[tuple[str, str]]:
         for hold in holds:
             if len(hold.claims) < 2:
                 continue
-            first_answered, last_asked = hold.claims[0][1], hold.claims[-1][0]
+            first_responded, last_asked = hold.claims[0][1], hold.claims[-1][0]
             for other in holds:
-                is_between = first_answered < other.asked and other.since < last_asked
+                is_between = first_responded < other.asked and other.since < last_asked
                 if other.member != hold.member and is_between:
                     yield "two-holders", f"{place[0]} {place[1]}: {hold.member} and {other.member}"
                     break

@@ -58,9 +58,9 @@ class Session:
         self.opened = asked
 
     def disconnected(self, connection: int, moment: int, now_ms: int) -> None:
-        answered = self.connections.pop(connection, None)
-        if answered is not None:
-            self.end(moment, now_ms, is_certain=answered != NEVER and not self.connections)
+        responded = self.connections.pop(connection, None)
+        if responded is not None:
+            self.end(moment, now_ms, is_certain=responded != NEVER and not self.connections)
 
     def end(self, moment: int, now_ms: int, *, is_certain: bool) -> None:
         self.disturbed = moment

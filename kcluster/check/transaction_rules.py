@@ -150,11 +150,11 @@ class Aborted:
         return batch.is_transactional and batch.producer_id in self._producers
 
 
-def aborted_of(answer: PartitionData) -> Aborted:
+def aborted_of(response: PartitionData) -> Aborted:
     """There are none if the consumer has asked for all records."""
-    aborted = answer.aborted_transactions or ()
+    aborted = response.aborted_transactions or ()
     return Aborted(
-        ((each.producer_id, each.first_offset) for each in aborted), answer.log_start_offset
+        ((each.producer_id, each.first_offset) for each in aborted), response.log_start_offset
     )
 
 

@@ -11,7 +11,7 @@ from kcluster.core.broker import roles
 from kcluster.core.broker.replicas import Replicas
 from kcluster.core.controller import reassignment
 from kcluster.core.controller.brokers import Brokers
-from kcluster.core.controller.outbox import Outbox, PendingAnswer
+from kcluster.core.controller.outbox import Outbox, PendingResponse
 from kcluster.core.controller.partitions import Partitions
 from kcluster.core.controller.reassignment import Assignment
 from kcluster.core.metadata.metadata_log import MetadataLog
@@ -78,13 +78,13 @@ def _takes_a_death_for_any(was: Any) -> Any:
 
 
 def _answers_at_once(was: Any) -> Any:
-    def answer(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
+    def respond(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
         if isinstance(message, bus.Registered | bus.Forwarded):
             return was(self, target, message, payload)
-        self.pending.appendleft(PendingAnswer(0, target, message, payload))
+        self.pending.appendleft(PendingResponse(0, target, message, payload))
         return None
 
-    return answer
+    return respond
 
 
 def _applies_what_is_written(was: Any) -> Any:
@@ -105,8 +105,8 @@ def _hears_no_sync(was: Any) -> Any:
 def _spreads_nothing(was: Any) -> Any:
     def release_spread(self: Any, turn: Any) -> Any:
         while self._unapplied:
-            answer = self._unapplied.popleft().pending
-            turn.send(answer.target, answer.message, answer.payload)
+            respond = self._unapplied.popleft().pending
+            turn.send(respond.target, respond.message, respond.payload)
 
     return release_spread
 
@@ -178,7 +178,7 @@ CONTROLLER_MUTANTS = by_name(
     Mutant(
         "answers-before-the-sync",
         "the controller answers before its decision is synced to disk",
-        "INV-17, REP-7", (), patch(Outbox, "answer", _answers_at_once),
+        "INV-17, REP-7", (), patch(Outbox, "respond", _answers_at_once),
     ),
     Mutant(
         "applies-before-the-sync",

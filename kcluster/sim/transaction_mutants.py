@@ -65,14 +65,14 @@ def _forgets_producers_without_batches(was: Any) -> Any:
 
 
 def _names_no_aborts_after_waiting(was: Any) -> Any:
-    def answer(self: Any, turn: Any, reading: Any) -> None:
+    def respond(self: Any, turn: Any, reading: Any) -> None:
         if self.roles:
             for topic in reading.response.responses:
                 for part in topic.partitions:
                     part.aborted_transactions = part.aborted_transactions and []
         was(self, turn, reading)
 
-    return answer
+    return respond
 
 
 def _times_out_without_a_new_epoch(was: Any) -> Any:
@@ -140,14 +140,14 @@ def _fences_with_two_epochs(was: Any) -> Any:
 
 
 def _takes_errors_for_markers(was: Any) -> Any:
-    def answered(self: Any, turn: Any, decided: Any, partitions: Any, response: Any) -> None:
+    def responded(self: Any, turn: Any, decided: Any, partitions: Any, response: Any) -> None:
         for marker in response.markers if response is not None else ():
             for topic in marker.topics:
                 for part in topic.partitions:
                     part.error_code = ErrorCode.NONE
         was(self, turn, decided, partitions, response)
 
-    return answered
+    return responded
 
 
 def _knows_the_aborts_of_one_segment(was: Any) -> Any:
@@ -241,7 +241,7 @@ TRANSACTION_MUTANTS = by_name(
     _mutant(
         "names-no-aborts-after-waiting",
         "a fetch that has waited for records is answered without the aborted transactions",
-        "TXN-4", ("KAFKA-5376",), patch(DelayedFetch, "answer", _names_no_aborts_after_waiting),
+        "TXN-4", ("KAFKA-5376",), patch(DelayedFetch, "respond", _names_no_aborts_after_waiting),
     ),
     _mutant(
         "times-out-without-a-new-epoch",
@@ -272,7 +272,7 @@ TRANSACTION_MUTANTS = by_name(
     _mutant(
         "takes-errors-for-markers",
         "a coordinator does not try again when a leader could not write a marker",
-        "TXN-1, TXN-7", ("KAFKA-9749",), patch(Markers, "_answered", _takes_errors_for_markers),
+        "TXN-1, TXN-7", ("KAFKA-9749",), patch(Markers, "_responded", _takes_errors_for_markers),
     ),
     _mutant(
         "refuses-a-repeated-marker",

@@ -299,7 +299,7 @@ class TurnChecks:
                         or process.see("has_image") is False
                     }
                     now_ms = self._cluster.now_ms
-                    self._elections.create_answered(topic.name, appliers, now_ms)
+                    self._elections.create_responded(topic.name, appliers, now_ms)
 
     def _lies_in_a_batch(self, broker: int, tp: TopicPartition, start: int, end: int) -> bool:
         """Whether `start` and `end` lie in the same batch. `end` may be an old high watermark, and

@@ -473,7 +473,7 @@ REQUIRED_SENDER: Final[dict[type[msgspec.Struct], int]] = {
 }  # fmt: skip
 """Messages that only one process may send, with its id on the bus."""
 
-QUESTIONS: Final = monitoring.QUESTIONS | {KafkaRequest, CleanUp}
+CLIENT_REQUESTS: Final = monitoring.CLIENT_REQUESTS | {KafkaRequest, CleanUp}
 """The messages that clients may send. Clients are no processes of the cluster."""
 
 

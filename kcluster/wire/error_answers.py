@@ -58,16 +58,16 @@ def refusal(
 ) -> Message:
     """The response to a request that was not carried out. `why` is for responses that have room for
     a message. `version` is that of the request; without it, the latest."""
-    response: Message = _answer(APIS[api_key].response, request, error, why, version)
+    response: Message = _error_response(APIS[api_key].response, request, error, why, version)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
     return response
 
 
-def _answer(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
+def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
     """An instance of a class of responses, about what `asked` names. `asked` is a part of the
     request, or a plain value if the request has a list of names or numbers."""
-    answer = cls()
+    response = cls()
     known = {}
     # Only elements of lists have the names of what they are about.
     if isinstance(asked, Struct) and not issubclass(cls, Message):
@@ -79,7 +79,7 @@ def _answer(cls: Any, asked: Any, error: int, why: str | None, version: int) -> 
             value = error
         elif field.is_array and _has_error(field.type):
             named = _named(field.type, asked)
-            value = [_answer(field.type, each, error, why, version) for each in named]
+            value = [_error_response(field.type, each, error, why, version) for each in named]
         elif name == "error_message":
             value = why
         elif name in _BESIDE_AN_ERROR:
@@ -91,8 +91,8 @@ def _answer(cls: Any, asked: Any, error: int, why: str | None, version: int) -> 
         else:
             continue
         if value is not None or (version in field.nullable and _SAME.get(name, name) in known):
-            setattr(answer, name, value)
-    return answer
+            setattr(response, name, value)
+    return response
 
 
 def _named(cls: Any, asked: Any) -> list[Any]:
@@ -125,21 +125,21 @@ def put_error(
         response.error_code = 0  # type: ignore[attr-defined]
 
 
-def _put(answer: Struct, error: int, is_selected: IsSelected | None) -> None:
-    if is_selected is not None and _is_topic(type(answer)):
-        if not is_selected(answer):
+def _put(response: Struct, error: int, is_selected: IsSelected | None) -> None:
+    if is_selected is not None and _is_topic(type(response)):
+        if not is_selected(response):
             return
         is_selected = None
-    for field in fields_of(type(answer)):
+    for field in fields_of(type(response)):
         if field.is_array:
             if _has_error(field.type):
-                for each in getattr(answer, field.name) or ():
+                for each in getattr(response, field.name) or ():
                     _put(each, error, is_selected)
         elif is_selected is None:
             if field.name in _ERRORS:
-                setattr(answer, field.name, error)
+                setattr(response, field.name, error)
             elif field.name in _BESIDE_AN_ERROR:
-                setattr(answer, field.name, _BESIDE_AN_ERROR[field.name])
+                setattr(response, field.name, _BESIDE_AN_ERROR[field.name])
 
 
 def topics_of(request: Struct) -> Iterator[Struct]:
@@ -209,8 +209,8 @@ def join(response: Message, more: Message) -> None:
     """Add the answers in `more` to those in `response`."""
     for field in fields_of(type(response)):
         if field.is_array and _has_error(field.type):
-            answers = [*getattr(response, field.name), *getattr(more, field.name)]
-            setattr(response, field.name, answers)
+            responses = [*getattr(response, field.name), *getattr(more, field.name)]
+            setattr(response, field.name, responses)
 
 
 def places_in(request: Message) -> dict[str | bytes, int]:
@@ -227,8 +227,8 @@ def arrange(response: M, places: Mapping[str | bytes, int]) -> M:
     """Put the answers in a response into the order in which the request names the things that they
     are about."""
 
-    def place(answer: Any) -> int:
-        return min((places[key] for key in _keys(answer) if key in places), default=len(places))
+    def place(result: Any) -> int:
+        return min((places[key] for key in _keys(result) if key in places), default=len(places))
 
     for field in fields_of(type(response)):
         if field.is_array and _has_error(field.type):

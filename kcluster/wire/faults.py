@@ -30,7 +30,7 @@ DISK_DELAY_MS_MAX: Final = 10_000
 """A broker does nothing else while it writes. It would not even notice that the fault has ended."""
 
 REQUESTS: Final = "requests"
-ANSWERS: Final = "answers"
+RESPONSES: Final = "answers"
 """Values of `ClientFault.only`."""
 
 
@@ -165,10 +165,10 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
 
     @property
     def has_requests(self) -> bool:
-        return self.only != ANSWERS and not self.close
+        return self.only != RESPONSES and not self.close
 
     @property
-    def has_answers(self) -> bool:
+    def has_responses(self) -> bool:
         return self.only != REQUESTS
 
     @property
@@ -193,7 +193,7 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
     def effect(self) -> str:
         found = self._effects(self.only or "requests and answers")
         if self.close:
-            found.append(f"closes connections in the middle of {self._which(ANSWERS)}")
+            found.append(f"closes connections in the middle of {self._which(RESPONSES)}")
         return ", ".join(found)
 
     def check(self) -> None:
@@ -202,8 +202,8 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
             problem = "what ends in the middle cannot also be late; use two faults"
         if self.close and self.only == REQUESTS:
             problem = "connections are closed in the middle of an answer, not of a request"
-        if self.only not in ("", REQUESTS, ANSWERS):
-            problem = f"it can affect only {REQUESTS} or only {ANSWERS}, not {self.only!r}"
+        if self.only not in ("", REQUESTS, RESPONSES):
+            problem = f"it can affect only {REQUESTS} or only {RESPONSES}, not {self.only!r}"
         if problem:
             raise InvalidInput("clients cannot have this fault", problem, CLIENTS_EXAMPLE)
 

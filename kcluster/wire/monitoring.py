@@ -246,7 +246,7 @@ Message = (
     | Shares | DescribeImage | Image
 )  # fmt: skip
 
-QUESTIONS: Final = frozenset(
+CLIENT_REQUESTS: Final = frozenset(
     {DescribeReplicas, Watch, DescribeConnections, DescribeShares, DescribeImage}
 )
 """The messages that clients may send."""

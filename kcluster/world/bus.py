@@ -10,7 +10,7 @@ come from an outdated incarnation of the sender (INV-10).
 
 **Senders.** A server process identifies itself as `p<id>.<incarnation>`. Any other connection is a
 *control connection*, as of a command line. It gets a negative id, to which replies are sent, and
-may send only the messages in `QUESTIONS`. There is no password: the permissions of the directory
+may send only the messages in `CLIENT_REQUESTS`. There is no password: the permissions of the directory
 with the sockets decide who can connect, and the identity of a connection is trusted.
 
 **Sending never blocks.** A message that a socket does not accept is dropped and counted. All users
@@ -41,9 +41,9 @@ from kcluster.core.turn import Buffer, Event, Received, Send
 from kcluster.limits import LIMITS
 from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire.bus import (
+    CLIENT_REQUESTS,
     DECODER,
     JOINED,
-    QUESTIONS,
     REQUIRED_SENDER,
     Announce,
     Envelope,
@@ -438,7 +438,7 @@ class Bus:
             return None
         source, incarnation = envelope.source, envelope.source_epoch
         if identity != peer_identity(source, incarnation):
-            if _PEER_IDENTITY.fullmatch(identity) or type(envelope.message) not in QUESTIONS:
+            if _PEER_IDENTITY.fullmatch(identity) or type(envelope.message) not in CLIENT_REQUESTS:
                 self.counts.misdirected += 1
                 return None
             received = Received(self._control_id(identity), 0, envelope.message, payload)

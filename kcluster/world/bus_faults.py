@@ -36,7 +36,7 @@ class BusFaults:
     def set(self, links: Sequence[LinkFault], clients: Sequence[ClientFault]) -> None:
         def outgoing(peer: int) -> list[MessageFault]:
             if _is_client(peer):
-                return [fault for fault in clients if fault.has_answers]
+                return [fault for fault in clients if fault.has_responses]
             return [fault for fault in links if fault.affects(self._id, peer)]
 
         requests = [fault for fault in clients if fault.has_requests]

@@ -108,7 +108,7 @@ class FaultyStream:
     def change(self, faults: Sequence[ClientFault]) -> None:
         """Replace the faults. What waits because of one that remains goes on waiting."""
         self._in.change([fault for fault in faults if fault.has_requests])
-        self._out.change([fault for fault in faults if fault.has_answers])
+        self._out.change([fault for fault in faults if fault.has_responses])
         if self.is_reading:
             self.start_reading(self._readable)
         if self.is_writing:

@@ -166,7 +166,7 @@ class KafkaServer:
         for reply in replies:
             connection = self.connections.get(reply.connection)
             if connection is not None:
-                connection.answer(reply.parts)
+                connection.respond(reply.parts)
                 if reply.is_authenticated:
                     connection.signed_in()
                 if reply.mute_ms:

@@ -362,13 +362,13 @@ def boot_id(*, portable: bool = False) -> str:
             pass
     try:
         # kern.boottime would change whenever somebody sets the clock.
-        answer = subprocess.run(
+        response = subprocess.run(
             [SYSCTL, "-n", "kern.bootsessionuuid"],
             capture_output=True, text=True, check=True, timeout=5,
         )  # fmt: skip
     except (OSError, subprocess.SubprocessError):
         return ""
-    return answer.stdout.strip()
+    return response.stdout.strip()
 
 
 def processors() -> int:

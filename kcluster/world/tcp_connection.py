@@ -359,12 +359,12 @@ class TcpConnection:
 
     # --- out ------------------------------------------------------------------------------
 
-    def answer(self, parts: list[Part]) -> None:
+    def respond(self, parts: list[Part]) -> None:
         """Queue the reply to the oldest open request. `flush` sends it."""
         if self.in_flight:
             self._server.queued_bytes -= self.in_flight.popleft()
             api, begun_ns = self._begun.popleft()
-            self._server.meter.answered(api, time.perf_counter_ns() - begun_ns)
+            self._server.meter.responded(api, time.perf_counter_ns() - begun_ns)
         for part in parts:
             if type(part) is Span:
                 try:

@@ -67,13 +67,13 @@ def test_a_leader_must_not_stop_while_another_replica_could_lead():
 def test_create_topics_must_not_be_answered_before_all_brokers_have_applied_it():
     elections = Elections()
     elections.alive({"orders": None}, frozenset({1, 2, 3}), 100)
-    broken("REP-10", elections.create_answered, "orders", {1, 2}, 200)
-    elections.create_answered("orders", {1, 2, 3}, 200)
-    elections.create_answered("orders", {1, 2}, 100 + CREATE_WAIT_MS)
+    broken("REP-10", elections.create_responded, "orders", {1, 2}, 200)
+    elections.create_responded("orders", {1, 2, 3}, 200)
+    elections.create_responded("orders", {1, 2}, 100 + CREATE_WAIT_MS)
     # A broker that was fenced in between does not count, even when it is back.
     elections.alive({"orders": None}, frozenset({1, 2}), 200)
     elections.alive({"orders": None}, frozenset({1, 2, 3}), 300)
-    elections.create_answered("orders", {1, 2}, 400)
+    elections.create_responded("orders", {1, 2}, 400)
 
 
 def test_a_deleted_partition_is_not_checked_by_its_last_durable_state() -> None:

@@ -27,7 +27,7 @@ from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
 from kcluster.core.broker.connections import Connections
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
 from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
-from kcluster.core.broker.delayed_answers import DelayedAnswers
+from kcluster.core.broker.delayed_answers import DelayedResponses
 from kcluster.core.broker.forwards import Forwards
 from kcluster.core.broker.groups import Groups
 from kcluster.core.broker.known import BrokerState
@@ -156,7 +156,7 @@ class BrokerCore:
             quotas=ClientQuotas(settings, stopwatch),
             peers=self.peers,
             other_brokers=OtherBrokers(),
-            delayed_answers=DelayedAnswers(deadlines),
+            delayed_responses=DelayedResponses(deadlines),
             forwards=forwards,
             bus_requests=bus_requests,
             producer_ids=producer_ids,
@@ -214,18 +214,18 @@ class BrokerCore:
             bus.Registered: self._registered,
             bus.RegisterRefused: self._refused,
             bus.MetadataDelta: self._metadata_changed,
-            bus.HeartbeatReply: self._heartbeat_answered,
+            bus.HeartbeatReply: self._heartbeat_replied,
             bus.PartitionAltered: lambda m, r, turn: self._mark_all(self.channel.altered(m, turn)),
-            bus.ProducerIdBlock: lambda m, r, turn: self.context.producer_ids.answered(m, turn),
-            bus.Forwarded: lambda m, r, turn: self.context.forwards.answered(
+            bus.ProducerIdBlock: lambda m, r, turn: self.context.producer_ids.responded(m, turn),
+            bus.Forwarded: lambda m, r, turn: self.context.forwards.responded(
                 m, memoryview(r.payload[0]) if r.payload else None, turn
             ),
             bus.AreYouThere: lambda m, r, turn: turn.send(r.source, bus.HereIAm(m.number)),
             bus.HereIAm: self._is_here,
             bus.KafkaRequest: self.admission.received,
-            bus.KafkaResponse: self.context.bus_requests.answered,
+            bus.KafkaResponse: self.context.bus_requests.responded,
             bus.ShareRequest: self._share_commands,
-            bus.ShareResponse: self.context.bus_requests.answered,
+            bus.ShareResponse: self.context.bus_requests.responded,
             monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
@@ -471,7 +471,7 @@ class BrokerCore:
 
     def _is_here(self, message: bus.HereIAm, received: Received, turn: Turn) -> None:
         self.context.other_brokers.replied(received.source, message.number)
-        self.context.delayed_answers.check(turn)
+        self.context.delayed_responses.check(turn)
 
     def _registered(self, message: bus.Registered, received: Received, turn: Turn) -> None:
         if self.metadata.registered(message, received, turn):
@@ -485,11 +485,11 @@ class BrokerCore:
         if message.incarnation == self.state.incarnation and self.state.broker_epoch < 0:
             turn.trace(traces.Warned(f"the controller refused the registration: {message.reason}"))
 
-    def _heartbeat_answered(
+    def _heartbeat_replied(
         self, message: bus.HeartbeatReply, received: Received, turn: Turn
     ) -> None:
-        self.channel.heartbeat_answered(message, turn)
-        self.context.forwards.controller_answers(turn, received.source_epoch)
+        self.channel.heartbeat_replied(message, turn)
+        self.context.forwards.controller_is_heard(turn, received.source_epoch)
         self._check_readiness(turn)
         self.shutdown.look(turn)
 

@@ -38,7 +38,7 @@ OnPayload = Callable[[Turn, memoryview | None], None]
 """The same, with the bytes of the response."""
 
 
-class Unanswered(Waiter):
+class OpenBusRequest(Waiter):
     requests: BusRequests
     correlation: int
     broker_id: int
@@ -53,7 +53,7 @@ class BusRequests:
         self._state = state
         self._peers = peers
         self._deadlines = deadlines
-        self._unanswered: dict[int, Unanswered] = {}
+        self._open: dict[int, OpenBusRequest] = {}
         """By correlation id."""
         self._next_number = state.first_number
 
@@ -86,12 +86,12 @@ class BusRequests:
         # Correlation ids have 32 bits, with a sign. A late response to the previous incarnation
         # must not be taken for one to this incarnation.
         correlation = (self._state.incarnation & 0x7FF) << 20 | number & 0xFFFFF
-        waiting = self._unanswered[correlation] = Unanswered(self, correlation, broker_id, done)
+        waiting = self._open[correlation] = OpenBusRequest(self, correlation, broker_id, done)
         wait_ms = 1 if self._peers.is_dead(broker_id) else RESPONSE_MS
         self._deadlines.add(turn, wait_ms, waiting)
         return number, correlation
 
-    def answered(
+    def responded(
         self, message: bus.KafkaResponse | bus.ShareResponse, received: Received, turn: Turn
     ) -> None:
         if not received.payload:
@@ -101,15 +101,15 @@ class BusRequests:
             correlation = message.correlation
         else:
             correlation = int.from_bytes(payload[: SIZE.size], "big")
-        waiting = self._unanswered.get(correlation)
+        waiting = self._open.get(correlation)
         if waiting is not None and waiting.broker_id == received.source:
             self.ended(turn, waiting, payload)
 
     def broker_died(self, broker_id: int, turn: Turn) -> None:
-        for waiting in [each for each in self._unanswered.values() if each.broker_id == broker_id]:
+        for waiting in [each for each in self._open.values() if each.broker_id == broker_id]:
             self.ended(turn, waiting, None)
 
-    def ended(self, turn: Turn, waiting: Unanswered, response: memoryview | None) -> None:
+    def ended(self, turn: Turn, waiting: OpenBusRequest, response: memoryview | None) -> None:
         self._deadlines.remove(waiting)
-        del self._unanswered[waiting.correlation]
+        del self._open[waiting.correlation]
         waiting.done(turn, response)

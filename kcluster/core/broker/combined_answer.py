@@ -13,11 +13,11 @@ from kcluster.core.turn import Turn
 T = TypeVar("T")
 
 
-class CombinedAnswer(Generic[T]):
+class CombinedResponse(Generic[T]):
     def __init__(self, turn: Turn, count: int, then: Callable[[Turn, list[T]], None]) -> None:
         """`then` is called once with all `count` answers, in the order of the parts, as soon as the
         last one is known. When `count` is 0, it is called at once."""
-        self._answers: list[Any] = [None] * count
+        self._responses: list[Any] = [None] * count
         self._missing = count
         self._then = then
         if not count:
@@ -26,10 +26,10 @@ class CombinedAnswer(Generic[T]):
     def part(self, index: int) -> Callable[[Turn, T], None]:
         """The function that takes the answer to part `index`. It must be called exactly once."""
 
-        def answer(turn: Turn, value: T) -> None:
-            self._answers[index] = value
+        def respond(turn: Turn, value: T) -> None:
+            self._responses[index] = value
             self._missing -= 1
             if not self._missing:
-                self._then(turn, self._answers)
+                self._then(turn, self._responses)
 
-        return answer
+        return respond

@@ -59,9 +59,9 @@ class Call(msgspec.Struct, eq=False):
     """The records of a Fetch were left out, because the client has exceeded its quota."""
     mute_ms: int = 0
     """For how long the connection is not read after the answer."""
-    faulty_answer: FaultyAnswer | None = None
+    faulty_response: FaultyResponse | None = None
     """The fault that its answer meets."""
-    restriction: ChangedAnswer | None = None
+    restriction: ChangedResponse | None = None
     """What ACLs change in its answer."""
     metered: Metered | None = None
     """The client's quotas, if it has any. Only then are the following fields used."""
@@ -85,10 +85,10 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def needs_response(self) -> bool:
-        """Whether `answer` has to be called with a decoded response."""
+        """Whether `response` has to be called with a decoded response."""
         return (
             self.metered is not None
-            or self.faulty_answer is not None
+            or self.faulty_response is not None
             or self.restriction is not None
         )
 
@@ -104,10 +104,10 @@ class Call(msgspec.Struct, eq=False):
         """The client's address in Java's notation. Clients on the bus run on this machine."""
         return f"/{java_address(self.connection.origin.client or '127.0.0.1')}"
 
-    def answer(self, turn: Turn, response: Message) -> None:
+    def respond(self, turn: Turn, response: Message) -> None:
         """Answer with this message, in the version of the request. If the client has exceeded its
         quota, `mute_ms` is set, and the records of a Fetch may be left out."""
-        faulty, self.faulty_answer = self.faulty_answer, None
+        faulty, self.faulty_response = self.faulty_response, None
         if faulty is not None:
             changed = faulty.of(self, response, turn)
             if changed is None:
@@ -121,14 +121,14 @@ class Call(msgspec.Struct, eq=False):
             # Only ApiVersions is answered in a version that is not supported (KIP-511).
             version = 0
         if self.metered is not None:
-            response = self.metered.answer(self, response, turn.now_ms)
-        self.answer_parts(turn, encode_parts(response, version))
+            response = self.metered.throttle(self, response, turn.now_ms)
+        self.respond_encoded(turn, encode_parts(response, version))
 
-    def answer_parts(self, turn: Turn, body: list[Part]) -> None:
+    def respond_encoded(self, turn: Turn, body: list[Part]) -> None:
         """Answer with an encoded body."""
         header = self.header
         self.parts = response_frame(header.api_key, header.api_version, header.correlation_id, body)
-        self._connections.answered(turn, self)
+        self._connections.responded(turn, self)
 
     def forget(self, turn: Turn) -> None:
         """End this request without an answer (Produce with acks=0)."""
@@ -137,21 +137,21 @@ class Call(msgspec.Struct, eq=False):
             self.close(turn)
             return
         if self.metered is not None:
-            self.metered.unanswered(self, turn.now_ms)
+            self.metered.ended_without_response(self, turn.now_ms)
         self.parts = []
-        self._connections.answered(turn, self)
+        self._connections.responded(turn, self)
 
     def close(self, turn: Turn) -> None:
         """Close the connection instead of answering."""
         self._connections.close(turn, self.connection)
 
 
-class ChangedAnswer(Protocol):
+class ChangedResponse(Protocol):
     def of(self, response: Message) -> Message:
         """The response to send in place of this one."""
 
 
-class FaultyAnswer(Protocol):
+class FaultyResponse(Protocol):
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """The response with an error. None when nothing is sent now."""
 
@@ -181,7 +181,7 @@ class Connections:
         """A `Call` for a request that was served without one."""
         return Call(self, connection, header, NO_BODY)
 
-    def answered(self, turn: Turn, call: OpenRequest) -> None:
+    def responded(self, turn: Turn, call: OpenRequest) -> None:
         """Send the response of `call`, and those that waited for it, unless an earlier request is
         not answered yet."""
         connection = call.connection

@@ -137,7 +137,7 @@ class ControllerChannel:
         self._asked_nonce = self._nonce + 1
         self.heartbeat(turn)
 
-    def heartbeat_answered(self, reply: HeartbeatReply, turn: Turn) -> None:
+    def heartbeat_replied(self, reply: HeartbeatReply, turn: Turn) -> None:
         if reply.broker_epoch != self._state.broker_epoch:
             # This answers a heartbeat of an earlier registration.
             return

@@ -18,22 +18,22 @@ Condition = Callable[[], bool]
 Then = Callable[[Turn], None]
 
 
-class DelayedAnswer(Waiter):
-    answers: DelayedAnswers
+class DelayedResponse(Waiter):
+    responses: DelayedResponses
     condition: Condition
     then: Then
 
     def expire(self, turn: Turn) -> None:
-        self.answers.drop(self)
+        self.responses.drop(self)
         self.then(turn)
 
 
-class DelayedAnswers:
+class DelayedResponses:
     """All answers of a broker that wait for such a condition."""
 
     def __init__(self, deadlines: Deadlines) -> None:
         self._deadlines = deadlines
-        self._answers: dict[DelayedAnswer, None] = {}
+        self._responses: dict[DelayedResponse, None] = {}
 
     def add(self, turn: Turn, wait_ms: int, condition: Condition, then: Then) -> None:
         """Call `then` once: as soon as `condition()` is true, or after `wait_ms`. It is called at
@@ -41,21 +41,21 @@ class DelayedAnswers:
         if condition() or self._deadlines.is_full:
             then(turn)
             return
-        answer = DelayedAnswer(self, condition, then)
-        self._answers[answer] = None
-        self._deadlines.add(turn, wait_ms, answer)
+        response = DelayedResponse(self, condition, then)
+        self._responses[response] = None
+        self._deadlines.add(turn, wait_ms, response)
 
-    def drop(self, answer: DelayedAnswer) -> None:
-        self._answers.pop(answer, None)
+    def drop(self, response: DelayedResponse) -> None:
+        self._responses.pop(response, None)
 
     def check(self, turn: Turn) -> None:
         """Send the answers whose condition is true. Call this when the metadata has changed, or
         when another broker has replied to a probe."""
-        for answer in list(self._answers):
-            if answer in self._answers and answer.condition():
-                self.drop(answer)
-                self._deadlines.remove(answer)
-                answer.then(turn)
+        for response in list(self._responses):
+            if response in self._responses and response.condition():
+                self.drop(response)
+                self._deadlines.remove(response)
+                response.then(turn)
 
 
 class DelayedResults(Waiter):
@@ -86,10 +86,10 @@ class DelayedResults(Waiter):
             self.open.pop(index).error_code = error
             if not self.open:
                 self.deadlines.remove(self)
-                self.call.answer(turn, self.response)
+                self.call.respond(turn, self.response)
 
     def expire(self, turn: Turn) -> None:
         for result in self.open.values():
             result.error_code = ErrorCode.REQUEST_TIMED_OUT
         self.open.clear()
-        self.call.answer(turn, self.response)
+        self.call.respond(turn, self.response)

@@ -38,9 +38,22 @@ class FetchTemplate:
     """The bytes of a request around its offset, and those of its answer around the numbers."""
 
     __slots__ = (
-        "_after", "_answer", "_before", "_fixed_bytes", "_is_flexible", "_tail", "head",
-        "is_committed", "kind", "leader_epoch", "max_bytes", "min_bytes", "offset_at", "partition",
-        "rest", "topic_id",
+        "_after",
+        "_before",
+        "_fixed_bytes",
+        "_is_flexible",
+        "_layout",
+        "_tail",
+        "head",
+        "is_committed",
+        "kind",
+        "leader_epoch",
+        "max_bytes",
+        "min_bytes",
+        "offset_at",
+        "partition",
+        "rest",
+        "topic_id",
     )  # fmt: skip
 
     def __init__(
@@ -65,18 +78,18 @@ class FetchTemplate:
             wanted.partition, 0, *_EXAMPLE, aborted_transactions=[] if self.is_committed else None,
             records=_EXAMPLE_RECORDS,
         )  # fmt: skip
-        answered = FetchableTopicResponse(topic.topic, topic.topic_id, [example])
-        body = encode_parts(FetchResponse(responses=[answered]), version)
-        answer = b"".join(response_frame(FetchRequest.KEY, version, 0, body))
+        example_topic = FetchableTopicResponse(topic.topic, topic.topic_id, [example])
+        body = encode_parts(FetchResponse(responses=[example_topic]), version)
+        response = b"".join(response_frame(FetchRequest.KEY, version, 0, body))
         self._is_flexible = APIS[FetchRequest.KEY].is_flexible(version)
-        numbers_at = answer.index(_NUMBERS.pack(*_EXAMPLE))
-        records_at = answer.index(_EXAMPLE_RECORDS, numbers_at)
+        numbers_at = response.index(_NUMBERS.pack(*_EXAMPLE))
+        records_at = response.index(_EXAMPLE_RECORDS, numbers_at)
         size_at = records_at - (1 if self._is_flexible else SIZE.size)
-        self._before = answer[SIZE.size + 4 : numbers_at]
-        self._after = answer[numbers_at + _NUMBERS.size : size_at]
-        self._tail = answer[records_at + len(_EXAMPLE_RECORDS) :]
-        self._answer = struct.Struct(f">ii{len(self._before)}sqqq{len(self._after)}s")
-        self._fixed_bytes = self._answer.size - SIZE.size + len(self._tail)
+        self._before = response[SIZE.size + 4 : numbers_at]
+        self._after = response[numbers_at + _NUMBERS.size : size_at]
+        self._tail = response[records_at + len(_EXAMPLE_RECORDS) :]
+        self._layout = struct.Struct(f">ii{len(self._before)}sqqq{len(self._after)}s")
+        self._fixed_bytes = self._layout.size - SIZE.size + len(self._tail)
 
     def matches(self, frame: memoryview) -> bool:
         at = self.offset_at
@@ -86,13 +99,13 @@ class FetchTemplate:
             and frame[KIND] == self.kind
         )
 
-    def answer(
+    def encode_response(
         self, correlation_id: int, numbers: tuple[int, int, int], spans: list[Span], size: int
     ) -> list[Part]:
         """The parts of the whole answer with its length prefix. `size` is that of all spans."""
         encoded_size = varint.unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
         total = self._fixed_bytes + len(encoded_size) + size
-        head = self._answer.pack(total, correlation_id, self._before, *numbers, self._after)
+        head = self._layout.pack(total, correlation_id, self._before, *numbers, self._after)
         parts: list[Part] = [head + encoded_size, *spans]
         if self._tail:
             parts.append(self._tail)

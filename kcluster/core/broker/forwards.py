@@ -53,11 +53,11 @@ def forward(forwards: Forwards, call: Call, request: Message, turn: Turn) -> Non
 
     def done(later: Turn, error: int, body: memoryview | None) -> None:
         if body is None:
-            call.answer(later, refusal(header.api_key, request, error, _reason(error)))
+            call.respond(later, refusal(header.api_key, request, error, _reason(error)))
         elif call.needs_response:
-            call.answer(later, decode(APIS[header.api_key].response, body, header.api_version))
+            call.respond(later, decode(APIS[header.api_key].response, body, header.api_version))
         else:
-            call.answer_parts(later, [bytes(body)])
+            call.respond_encoded(later, [bytes(body)])
 
     header = call.header
     forwards.send(
@@ -132,7 +132,7 @@ class Forwards:
         message = msgspec.structs.replace(pending.message, first_open=first_open)
         turn.send(COORDINATOR, message, [pending.body])
 
-    def controller_answers(self, turn: Turn, incarnation: int) -> None:
+    def controller_is_heard(self, turn: Turn, incarnation: int) -> None:
         """This incarnation of the controller has answered a heartbeat, so it can be reached: send
         it the requests that it may not have received."""
         is_new = incarnation != self._controller
@@ -141,7 +141,7 @@ class Forwards:
             if is_new or turn.now_ms - pending.sent_ms >= OVERDUE_MS:
                 self._send(turn, pending)
 
-    def answered(self, message: Forwarded, body: memoryview | None, turn: Turn) -> None:
+    def responded(self, message: Forwarded, body: memoryview | None, turn: Turn) -> None:
         pending = self.drop(message.correlation)
         if pending is not None:
             self._deadlines.remove(pending)

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 W = TypeVar("W")
 R = TypeVar("R")
 
-Answer = Callable[[Turn, R], None]
+Respond = Callable[[Turn, R], None]
 """Takes a result, in the turn in which it is known."""
 
 
@@ -94,7 +94,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
         turn: Turn,
         id: str,
         act: Callable[[Turn, GroupShard], None],
-        refuse: Answer[ErrorCode],
+        refuse: Respond[ErrorCode],
     ) -> None:
         """Like `serve`, for the APIs that refuse an empty group id with INVALID_GROUP_ID."""
         if id:
@@ -106,33 +106,33 @@ class Groups(CoordinatorTopic["GroupShard"]):
         self,
         turn: Turn,
         parts: Sequence[W],
-        act: Callable[[Turn, GroupShard, W, Answer[R]], None],
+        act: Callable[[Turn, GroupShard, W, Respond[R]], None],
         refusal: Callable[[str, ErrorCode], R],
-        respond: Answer[list[R]],
+        respond: Respond[list[R]],
         *,
         id_of: Callable[[W], str] = str,
         needs_id: bool = False,
     ) -> None:
         """Serve a request that has a part for each of several groups.
 
-        `act(turn, shard, part, answer)` calls `answer` with the result of a part, now or later. The
+        `act(turn, shard, part, reply)` calls `reply` with the result of a part, now or later. The
         result is `refusal(id, error)` where `serve` refuses, or `serve_named` with `needs_id`.
         `respond` gets all results in the order of the parts. `id_of` returns the group id of a
         part; by default, the parts are the ids."""
-        from kcluster.core.broker.combined_answer import CombinedAnswer  # noqa: PLC0415 - see above
+        from kcluster.core.broker.combined_answer import CombinedResponse  # noqa: PLC0415 - see above
 
         serve = self.serve_named if needs_id else self.serve
 
-        def serve_one(part: W, answer: Answer[R]) -> None:
+        def serve_one(part: W, reply: Respond[R]) -> None:
             id = id_of(part)
             serve(
                 turn,
                 id,
-                lambda later, shard: act(later, shard, part, answer),
-                lambda later, error: answer(later, refusal(id, error)),
+                lambda later, shard: act(later, shard, part, reply),
+                lambda later, error: reply(later, refusal(id, error)),
             )
 
-        combined = CombinedAnswer(turn, len(parts), respond)
+        combined = CombinedResponse(turn, len(parts), respond)
         for index, part in enumerate(parts):
             serve_one(part, combined.part(index))
 

@@ -159,7 +159,7 @@ class MetadataUpdates:
         if changes.configs:
             self._compactions.configure(turn)
         self._roles.apply(turn)
-        context.delayed_answers.check(turn)
+        context.delayed_responses.check(turn)
         self._channel.report_failures(turn, self._roles.is_counted_on)
 
     def _note_incarnations(self, brokers: Iterable[int]) -> None:

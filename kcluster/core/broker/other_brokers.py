@@ -42,7 +42,7 @@ class OtherBrokers:
         self._stopped: set[int] = set()
         """The fenced brokers that have had a controlled shutdown. The metadata forgets that when
         the next process of the broker registers, which is fenced at first."""
-        self._unanswered: dict[int, set[int]] = {}
+        self._silent: dict[int, set[int]] = {}
         """Brokers that have not replied yet, by the number of the probe."""
         self._next_probe = 1
 
@@ -51,20 +51,20 @@ class OtherBrokers:
         must call `end_probe` when it no longer needs the replies."""
         number = self._next_probe
         self._next_probe += 1
-        self._unanswered[number] = set(ids)
-        for id in sorted(self._unanswered[number]):
+        self._silent[number] = set(ids)
+        for id in sorted(self._silent[number]):
             turn.send(id, bus.AreYouThere(number))
         return number
 
     def replied(self, id: int, number: int) -> None:
-        self._unanswered.get(number, set()).discard(id)
+        self._silent.get(number, set()).discard(id)
 
-    def unanswered(self, number: int) -> set[int]:
+    def silent(self, number: int) -> set[int]:
         """The brokers that have not replied to this probe."""
-        return self._unanswered.get(number, set())
+        return self._silent.get(number, set())
 
     def end_probe(self, number: int) -> None:
-        self._unanswered.pop(number, None)
+        self._silent.pop(number, None)
 
     def changed(self, image: ClusterImage, ids: Iterable[int], now_ms: int) -> None:
         """Note which of these brokers, whose metadata has changed, are fenced now."""

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call, Connections
-    from kcluster.core.broker.delayed_answers import DelayedAnswers
+    from kcluster.core.broker.delayed_answers import DelayedResponses
     from kcluster.core.broker.forwards import Forwards
     from kcluster.core.broker.groups import Groups
     from kcluster.core.broker.known import BrokerState
@@ -45,7 +45,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     quotas: ClientQuotas
     peers: Peers
     other_brokers: OtherBrokers
-    delayed_answers: DelayedAnswers
+    delayed_responses: DelayedResponses
     forwards: Forwards
     bus_requests: BusRequests
     producer_ids: ProducerIds

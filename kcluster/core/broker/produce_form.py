@@ -34,8 +34,19 @@ class ProduceTemplate:
     """The bytes of a request around its records, and those of its answer around the numbers."""
 
     __slots__ = (
-        "_after", "_answer", "_before", "_size", "head", "is_flexible", "kind", "partition",
-        "size_at", "tail", "timeout_ms", "topic_id", "version",
+        "_after",
+        "_before",
+        "_layout",
+        "_size",
+        "head",
+        "is_flexible",
+        "kind",
+        "partition",
+        "size_at",
+        "tail",
+        "timeout_ms",
+        "topic_id",
+        "version",
     )  # fmt: skip
 
     def __init__(
@@ -58,12 +69,12 @@ class ProduceTemplate:
         parts = response_frame(
             ProduceRequest.KEY, version, 0, encode_parts(self.response(example), version)
         )
-        answer = b"".join(parts)
-        numbers_at = answer.index(_NUMBERS.pack(*_EXAMPLE))
-        self._size = answer[: SIZE.size]
-        self._before = answer[SIZE.size + 4 : numbers_at]
-        self._after = answer[numbers_at + _NUMBERS.size :]
-        self._answer = struct.Struct(f">4si{len(self._before)}sqqq{len(self._after)}s")
+        response = b"".join(parts)
+        numbers_at = response.index(_NUMBERS.pack(*_EXAMPLE))
+        self._size = response[: SIZE.size]
+        self._before = response[SIZE.size + 4 : numbers_at]
+        self._after = response[numbers_at + _NUMBERS.size :]
+        self._layout = struct.Struct(f">4si{len(self._before)}sqqq{len(self._after)}s")
 
     def response(self, part: PartitionProduceResponse) -> ProduceResponse:
         topic = TopicProduceResponse(
@@ -71,9 +82,9 @@ class ProduceTemplate:
         )
         return ProduceResponse(responses=[topic])
 
-    def answer(self, correlation_id: int, appended: Appended) -> bytes:
+    def encode_response(self, correlation_id: int, appended: Appended) -> bytes:
         """The whole frame of the answer."""
-        return self._answer.pack(
+        return self._layout.pack(
             self._size,
             correlation_id,
             self._before,

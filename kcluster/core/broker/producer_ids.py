@@ -71,7 +71,7 @@ class ProducerIds:
             self._outstanding.add(self._request)
             turn.send(COORDINATOR, AllocateProducerIds(self._state.broker_epoch, self._request))
 
-    def answered(self, message: ProducerIdBlock, turn: Turn) -> None:
+    def responded(self, message: ProducerIdBlock, turn: Turn) -> None:
         if message.request not in self._outstanding:
             return
         self._outstanding.discard(message.request)

@@ -71,7 +71,10 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     ):
         return False
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
-    turn.reply(connection.number, template.answer(correlation_id, numbers, found.spans, found.size))
+    turn.reply(
+        connection.number,
+        template.encode_response(correlation_id, numbers, found.spans, found.size),
+    )
     broker.traffic.read(replica.tp.topic, found.size)
     return True
 

@@ -73,8 +73,8 @@ class FastProduce(Waiter):
         if error:
             self._refuse(turn, error)
         else:
-            self.parts = [self.template.answer(self.correlation_id, self.appended)]
-            broker.connections.answered(turn, self)
+            self.parts = [self.template.encode_response(self.correlation_id, self.appended)]
+            broker.connections.responded(turn, self)
 
     def expire(self, turn: Turn) -> None:
         self._refuse(turn, ErrorCode.REQUEST_TIMED_OUT)
@@ -90,7 +90,7 @@ class FastProduce(Waiter):
             calls[calls.index(self)] = call
             part = PartitionProduceResponse(index=template.partition.partition)
             produce.refuse(part, error)
-            produce.answer(self.broker, call, template.response(part), turn)
+            produce.respond(self.broker, call, template.response(part), turn)
 
 
 def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:

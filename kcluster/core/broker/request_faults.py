@@ -57,7 +57,7 @@ class Late(Waiter):
         self.faults.report(self.number, turn)
 
 
-class FaultyAnswer:
+class FaultyResponse:
     """What happens to the answer of a request that takes effect."""
 
     def __init__(self, faults: RequestFaults, number: int, fault: RequestFault) -> None:
@@ -86,7 +86,7 @@ class FaultyAnswer:
             self._faults.name_leaders(call, response)
         if fault.delay_ms and fault.after and not _only_reads(call):
             self._faults.wait(
-                turn, self._number, fault.delay_ms, lambda later: call.answer(later, response)
+                turn, self._number, fault.delay_ms, lambda later: call.respond(later, response)
             )
             return None
         return response
@@ -147,7 +147,7 @@ class RequestFaults:
             return None
         if is_before and not _only_reads(call):
             return self._refuse(call, request, fault, turn)
-        call.faulty_answer = FaultyAnswer(self, number, fault)
+        call.faulty_response = FaultyResponse(self, number, fault)
         if fault.error and isinstance(request, fetch.FetchRequest):
             request = copy.copy(request)
             request.max_wait_ms = 0  # an error is sent without waiting for records
@@ -164,13 +164,13 @@ class RequestFaults:
         # request succeeded, the member would never notice that the session lacks the partition.
         if fault.topic and fault.error and call.header.api_key != SHARE_FETCH:
             request, rest = divide(request, self.topic_filter(fault))
-        has_no_answer = False
+        has_no_response = False
         if isinstance(request, produce.ProduceRequest):
-            has_no_answer = not request.acks
+            has_no_response = not request.acks
             for topic in request.topic_data:
                 for data in topic.partition_data:
                     self._first_batches.remember(topic, data, turn.now_ms)
-        if fault.close or (fault.error and has_no_answer):
+        if fault.close or (fault.error and has_no_response):
             # With acks=0, a closed connection tells the client that there was an error.
             call.close(turn)
             return None
@@ -180,11 +180,11 @@ class RequestFaults:
         refused = refusal(key, request, fault.error, ErrorCode(fault.error).name, version)
         if rest is None:
             self.name_leaders(call, refused)
-            call.answer(turn, refused)
+            call.respond(turn, refused)
             return None
         call.body = memoryview(encode(rest, version))
-        call.faulty_answer = FaultyAnswer(self, 0, fault)
-        call.faulty_answer.refused = refused
+        call.faulty_response = FaultyResponse(self, 0, fault)
+        call.faulty_response.refused = refused
         return rest
 
     def report(self, number: int, turn: Turn) -> None:

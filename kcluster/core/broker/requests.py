@@ -119,7 +119,7 @@ def serve(
     response = handler(broker, call, message, turn)
     call.body = NO_BODY
     if response is not None:
-        call.answer(turn, response)
+        call.respond(turn, response)
     if call.metered is not None:
         call.metered.handled(call, turn.now_ms)
     if (

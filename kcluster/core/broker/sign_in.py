@@ -155,15 +155,15 @@ class BareToken:
         self.parts: list[Part] | None = None
         self.connection.calls.append(self)
 
-    def answer(self, turn: Turn, token: bytes) -> None:
+    def respond(self, turn: Turn, token: bytes) -> None:
         self.parts = [SIZE.pack(len(token)) + token]
-        self._connections.answered(turn, self)
+        self._connections.responded(turn, self)
 
 
 class CheckEnded(Timer):
     """A password that is checked in a thread, and then an event."""
 
-    __slots__ = ("_authentication", "_check", "answer", "refuse", "reply")
+    __slots__ = ("_authentication", "_check", "refuse", "reply", "result")
 
     def __init__(
         self, authentication: Authentication, check: Check, reply: Reply, refuse: Refuse
@@ -172,10 +172,10 @@ class CheckEnded(Timer):
         self._check = check
         self.reply = reply
         self.refuse = refuse
-        self.answer: Accepted | Rejected | None = None
+        self.result: Accepted | Rejected | None = None
 
     def run(self) -> None:
-        self.answer = self._check.run()
+        self.result = self._check.run()
 
     def ended(self, turn: Turn) -> None:
         self._authentication.checked(self, turn)
@@ -254,9 +254,9 @@ class Authentication:
         response = refusal(key, request, ErrorCode.ILLEGAL_SASL_STATE, version=version)
         call = Call(connections, self.connection, header, NO_BODY)
         self.connection.calls.append(call)
-        refused = self._answer(b"", turn)  # it knows why the last token was refused
+        refused = self._evaluate(b"", turn)  # it knows why the last token was refused
         assert isinstance(refused, Rejected), "an empty token was accepted"
-        self._fail(turn, lambda later, _: call.answer(later, response), refused)
+        self._fail(turn, lambda later, _: call.respond(later, response), refused)
         return True
 
     def handshake(self, call: Call, mechanism: str, turn: Turn) -> SaslHandshakeResponse | None:
@@ -273,7 +273,7 @@ class Authentication:
             )
             self._mechanism = ""  # the client has chosen it, so it may be anything
             why = f"it wants a mechanism other than {', '.join(offered)}"
-            self._fail(turn, lambda later, _: call.answer(later, refusal), Rejected(why))
+            self._fail(turn, lambda later, _: call.respond(later, refusal), Rejected(why))
             return None
         self._mechanism = mechanism
         has_headers = call.header.api_version > 0
@@ -286,7 +286,7 @@ class Authentication:
 
     def authenticate(self, call: Call, token: bytes, turn: Turn) -> None:
         def reply(later: Turn, token: bytes, lifetime_ms: int) -> None:
-            call.answer(
+            call.respond(
                 later,
                 SaslAuthenticateResponse(auth_bytes=token, session_lifetime_ms=lifetime_ms),
             )
@@ -299,60 +299,60 @@ class Authentication:
                 f" with SASL mechanism {self._mechanism}"
             )
             error = ErrorCode.SASL_AUTHENTICATION_FAILED
-            call.answer(later, SaslAuthenticateResponse(error_code=error, error_message=text))
+            call.respond(later, SaslAuthenticateResponse(error_code=error, error_message=text))
 
-        self._take(self._answer(token, turn), turn, reply, refuse)
+        self._take(self._evaluate(token, turn), turn, reply, refuse)
 
     def _bare_token(self, token: bytes, turn: Turn) -> None:
         asked = BareToken(self)
         self._take(
-            self._answer(token, turn),
+            self._evaluate(token, turn),
             turn,
-            lambda later, reply, _: asked.answer(later, reply),
+            lambda later, reply, _: asked.respond(later, reply),
             lambda later, text: None,
         )
 
     # --- outcomes ---------------------------------------------------------------------------
 
-    def _answer(self, token: bytes, turn: Turn) -> StepResult:
+    def _evaluate(self, token: bytes, turn: Turn) -> StepResult:
         # The TCP server applies this limit only until the first sign-in of a connection.
         if 0 <= self.shared.state.settings.int("sasl.server.max.receive.size") < len(token):
             return Rejected(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
         if self._exchange is None:
             # It begins with the first token, which a client may have made after the handshake.
             self._exchange = self.shared.exchange(self._mechanism, turn)
-        return self._exchange.answer(token)
+        return self._exchange.evaluate(token)
 
     def checked(self, event: CheckEnded, turn: Turn) -> None:
         """A password has been checked."""
         connection = self.connection
         if self.shared.connections.by_number.get(connection.number) is not connection:
             return  # the client has not waited
-        assert event.answer is not None, "a check came back before it was run"
-        self._take(event.answer, turn, event.reply, event.refuse)
+        assert event.result is not None, "a check came back before it was run"
+        self._take(event.result, turn, event.reply, event.refuse)
         held, self._held = self._held, []
         for frame in held:
             self.shared.serve(connection, frame, turn)
 
-    def _take(self, answer: StepResult, turn: Turn, reply: Reply, refuse: Refuse) -> None:
+    def _take(self, result: StepResult, turn: Turn, reply: Reply, refuse: Refuse) -> None:
         """Act on what the mechanism has answered."""
         connection = self.connection
         if (
             self._ends_ms is not None
-            and isinstance(answer, Accepted)
-            and answer.user != connection.user
+            and isinstance(result, Accepted)
+            and result.user != connection.user
         ):
             # A session keeps its user.
-            answer = Rejected(f"the session belongs to {connection.user}", answer.user)
-        match answer:
+            result = Rejected(f"the session belongs to {connection.user}", result.user)
+        match result:
             case Challenge(token):
                 reply(turn, token, 0)
             case Rejected():
-                self._fail(turn, refuse, answer)
+                self._fail(turn, refuse, result)
             case Accepted(user, token):
                 connection.user = user
                 self._exchange = None
-                lifetime_ms = self._lifetime_ms(answer, turn)
+                lifetime_ms = self._lifetime_ms(result, turn)
                 if lifetime_ms is None:
                     connection.gate = None
                 else:
@@ -365,7 +365,7 @@ class Authentication:
                     turn.replies[-1].is_authenticated = True
             case _:
                 self._stage = Stage.CHECKING
-                self.shared.work(CheckEnded(self, answer, reply, refuse))
+                self.shared.work(CheckEnded(self, result, reply, refuse))
 
     def _lifetime_ms(self, accepted: Accepted, turn: Turn) -> int | None:
         """The length of the session; None when it does not end. It ends with the client's token,

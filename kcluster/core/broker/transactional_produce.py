@@ -161,12 +161,12 @@ class TransactionalProduce:
     def _ask(self, turn: Turn, key: Key, partitions: list[TopicPartition], *, adds: bool) -> None:
         """Raises ApiError when there is no coordinator."""
 
-        def answered(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
+        def responded(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
             self._refuse(key, errors)
             self._serve_queue(later, key)
 
         id, producer = key
-        self._verification.verify(turn, id, producer, partitions, answered, adds=adds)
+        self._verification.verify(turn, id, producer, partitions, responded, adds=adds)
 
     def _refuse(self, key: Key, errors: dict[TopicPartition, ErrorCode]) -> None:
         """Note the errors for all requests that wait now. Later ones lead to a new question."""

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 BUSY_MS: Final = 1_000
 
-Answer = Callable[["Turn", ErrorCode, "Producer | None"], None]
+Respond = Callable[["Turn", ErrorCode, "Producer | None"], None]
 Act = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
 """(turn, shard, request): tries to carry out the request, and calls `request.done` with the
 result. It may raise ApiError instead."""
@@ -55,9 +55,9 @@ class TransactionalRequest(Waiter):
     _queue: deque[TransactionalRequest]
     """All requests for this id that are not answered yet."""
     _act: Act
-    _answer: Answer
+    _respond: Respond
     _until_ms: int
-    _is_answered: bool = False
+    _has_responded: bool = False
 
     def start(self, turn: Turn) -> None:
         self._queue.append(self)
@@ -70,7 +70,7 @@ class TransactionalRequest(Waiter):
 
     def serve(self, turn: Turn) -> None:
         """Try to carry out the request, which is the first one of its id."""
-        if self._is_answered:
+        if self._has_responded:
             return
         self._all.deadlines.remove(self)
         self._all.transactions.serve(
@@ -95,7 +95,7 @@ class TransactionalRequest(Waiter):
         self._finish(turn, ErrorCode.CONCURRENT_TRANSACTIONS, None)
 
     def _finish(self, turn: Turn, error: ErrorCode, producer: Producer | None) -> None:
-        self._is_answered = True
+        self._has_responded = True
         queue = self._queue
         is_first = queue[0] is self
         queue.remove(self)
@@ -104,7 +104,7 @@ class TransactionalRequest(Waiter):
         elif is_first:
             # In a turn of its own, because many may wait for the same id.
             turn.after(0, TryAgain(queue[0]))
-        self._answer(turn, error, producer)
+        self._respond(turn, error, producer)
 
 
 class TransactionalRequests:
@@ -117,7 +117,7 @@ class TransactionalRequests:
         """By transactional id, in the order of arrival."""
 
     def serve(
-        self, call: Call, turn: Turn, id: str, fenced_version: int, act: Act, answer: Answer
+        self, call: Call, turn: Turn, id: str, fenced_version: int, act: Act, respond: Respond
     ) -> None:
         """Serve the request of a transactional producer. `fenced_version` is the first version of
         its API with PRODUCER_FENCED. Before, the error is INVALID_PRODUCER_EPOCH (KIP-588)."""
@@ -125,7 +125,7 @@ class TransactionalRequests:
         def respond_in_version(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
             if error == ErrorCode.PRODUCER_FENCED and call.header.api_version < fenced_version:
                 error = ErrorCode.INVALID_PRODUCER_EPOCH
-            answer(later, error, producer)
+            respond(later, error, producer)
 
         queue = self.by_id.setdefault(id, deque())
         TransactionalRequest(self, id, queue, act, respond_in_version, turn.now_ms + BUSY_MS).start(

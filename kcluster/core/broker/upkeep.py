@@ -208,8 +208,8 @@ class Upkeep:
             return
         from kcluster.core.broker.cleanup import clean_up  # noqa: PLC0415 - rarely needed
 
-        answer = clean_up(message, self._state, self.compactions, self._retain_some, turn)
-        turn.send(received.source, answer)
+        response = clean_up(message, self._state, self.compactions, self._retain_some, turn)
+        turn.send(received.source, response)
 
     def clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
         """Do at once what is due at the new time, and then answer. The supervisor repeats its

@@ -98,7 +98,7 @@ class Verification:
             for tp in partitions
         }
 
-        def answered(later: Turn, response: AddPartitionsToTxnResponse | None) -> None:
+        def responded(later: Turn, response: AddPartitionsToTxnResponse | None) -> None:
             results = _results(response)
             errors: dict[TopicPartition, ErrorCode] = {}
             for tp, guard in guards.items():
@@ -118,7 +118,7 @@ class Verification:
             ],
         )
         request = AddPartitionsToTxnRequest(transactions=[transaction])
-        self._bus_requests.send(turn, coordinator, request, answered)
+        self._bus_requests.send(turn, coordinator, request, responded)
 
     def _coordinator_of(self, id: str) -> int:
         partition = self._transactions.partition_of(id)

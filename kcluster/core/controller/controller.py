@@ -22,14 +22,14 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from kcluster.config import Settings
-from kcluster.core.controller.apis import answer
+from kcluster.core.controller.apis import decide_request
 from kcluster.core.controller.brokers import Brokers, Session
 from kcluster.core.controller.decision import Decision
 from kcluster.core.controller.outbox import ForwardTimer, Outbox
 from kcluster.core.controller.partitions import Partitions
 from kcluster.core.controller.topics import DecisionContext, check_case
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.answers import Answers
+from kcluster.core.metadata.answers import KeptResponses
 from kcluster.core.metadata.image import BROKER_RESOURCE, ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.traces import ClockAdvanced, Warned
@@ -242,10 +242,10 @@ class ControllerCore:
             case bus.Stop():
                 self.is_stopping = True
             case monitoring.DescribeImage():
-                self.outbox.answer(event.source, monitoring.Image(message.request, -1))
+                self.outbox.respond(event.source, monitoring.Image(message.request, -1))
             case monitoring.Watch():
                 if self._watchers.watch(event.source, message, turn):
-                    self._answer_with_image(event.source)
+                    self._respond_with_image(event.source)
             case _:
                 pass  # not for a controller; the sender repeats it or gives up
 
@@ -256,11 +256,11 @@ class ControllerCore:
         if self._watched_offset != self.log.committed_offset:
             self._watched_offset = self.log.committed_offset
             for source in sources:
-                self._answer_with_image(source)
+                self._respond_with_image(source)
 
-    def _answer_with_image(self, source: int) -> None:
+    def _respond_with_image(self, source: int) -> None:
         request, number = self._watchers.number(source)
-        self.outbox.answer(source, monitoring.Image(request, -1, number))
+        self.outbox.respond(source, monitoring.Image(request, -1, number))
 
     def _register(self, event: Received, message: bus.Register, turn: Turn) -> None:
         incarnation = message.incarnation
@@ -270,13 +270,13 @@ class ControllerCore:
             return
         reason = self.brokers.refusal(message)
         if reason:
-            self.outbox.answer(event.source, bus.RegisterRefused(incarnation, reason))
+            self.outbox.respond(event.source, bus.RegisterRefused(incarnation, reason))
             return
         decision = self._decide(turn)
         self.brokers.register(decision, message)
         self._commit(turn, decision)
         session = self.brokers.sessions[message.broker_id]
-        self.outbox.answer(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
+        self.outbox.respond(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
         self._heard_from_broker(turn)
 
     def _heartbeat(self, event: Received, message: bus.Heartbeat, turn: Turn) -> None:
@@ -285,14 +285,14 @@ class ControllerCore:
             unknown = bus.HeartbeatReply(
                 message.broker_epoch, message.nonce, is_fenced=True, unknown_epoch=True
             )
-            self.outbox.answer(event.source, unknown)
+            self.outbox.respond(event.source, unknown)
             return
         if self.is_frozen:
             is_fenced = not self.image.is_alive(event.source)
             reply = bus.HeartbeatReply(
                 session.broker_epoch, message.nonce, is_fenced, may_shut_down=message.wants_shutdown
             )
-            self.outbox.answer(event.source, reply)
+            self.outbox.respond(event.source, reply)
             return
         decision = self._decide(turn)
         self.brokers.heartbeat(decision, session, message)
@@ -311,7 +311,7 @@ class ControllerCore:
         the ends of its logs."""
         may_shut_down = self.brokers.may_shut_down(session)
         session.was_told_to_stop = may_shut_down
-        self.outbox.answer(
+        self.outbox.respond(
             session.broker_id,
             bus.HeartbeatReply(
                 session.broker_epoch,
@@ -330,7 +330,7 @@ class ControllerCore:
         if session is None or not self.image.is_alive(event.source):
             error = ErrorCode.STALE_BROKER_EPOCH
         if session is None or error != ErrorCode.NONE:
-            self.outbox.answer(event.source, bus.PartitionAltered(message.request, [], error))
+            self.outbox.respond(event.source, bus.PartitionAltered(message.request, [], error))
             return
         if message.request <= session.last_alter:
             return
@@ -338,7 +338,7 @@ class ControllerCore:
         decision = self._decide(turn)
         outcomes = self.partitions.alter(decision, event.source, message.changes)
         self._commit(turn, decision)
-        self.outbox.answer(event.source, bus.PartitionAltered(message.request, outcomes))
+        self.outbox.respond(event.source, bus.PartitionAltered(message.request, outcomes))
         if self.partitions.returned:
             outage_ms = max(map(self.brokers.outage_ms, self.partitions.returned))
             self.partitions.returned.clear()
@@ -349,30 +349,30 @@ class ControllerCore:
     ) -> None:
         if self.brokers.session(event.source, event.source_epoch, message.broker_epoch) is None:
             stale = bus.ProducerIdBlock(message.request, 0, 0, ErrorCode.STALE_BROKER_EPOCH)
-            self.outbox.answer(event.source, stale)
+            self.outbox.respond(event.source, stale)
             return
         first = self.image.next_producer_id
         decision = self._decide(turn)
         decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
         self._commit(turn, decision)
-        self.outbox.answer(
+        self.outbox.respond(
             event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
         )
 
     def _forward(self, event: Received, message: bus.Forward, turn: Turn) -> None:
         number = message.correlation
-        answers = self.image.answers.get(event.source, Answers())
-        if answers.has_ended(event.source_epoch, number):
+        responses = self.image.responses.get(event.source, KeptResponses())
+        if responses.has_ended(event.source_epoch, number):
             return
-        response = answers.response(event.source_epoch, number)
+        response = responses.response(event.source_epoch, number)
         if response is not None:
             # The broker repeats the request, so the answer may have been lost.
-            self.outbox.answer(event.source, bus.Forwarded(number), [response])
+            self.outbox.respond(event.source, bus.Forwarded(number), [response])
             return
         if self.is_frozen and message.api_key in (ELECT_LEADERS, ALTER_PARTITION_REASSIGNMENTS):
             # There are no elections while the cluster stops (REP-8).
             refused = bus.Forwarded(number, ErrorCode.OPERATION_NOT_ATTEMPTED)
-            self.outbox.answer(event.source, refused)
+            self.outbox.respond(event.source, refused)
             return
         decision = self._decide(turn)
         context = DecisionContext(
@@ -387,20 +387,20 @@ class ControllerCore:
         )
         body = b"".join(event.payload)
         try:
-            response = answer(context, message.api_key, message.api_version, body)
+            response = decide_request(context, message.api_key, message.api_version, body)
         except ApiError as error:
-            self.outbox.answer(event.source, bus.Forwarded(number, error.code))
+            self.outbox.respond(event.source, bus.Forwarded(number, error.code))
             return
-        answered = r.RequestAnswered(
+        responded = r.RequestAnswered(
             event.source, event.source_epoch, number, message.first_open, response
         )
         if decision.records:
-            decision.add(answered)
+            decision.add(responded)
         else:
             # Without a change, a later incarnation of the controller may decide anew.
-            self.image.replay(answered)
+            self.image.replay(responded)
         self._commit(turn, decision)
-        self.outbox.answer(event.source, bus.Forwarded(number), [response])
+        self.outbox.respond(event.source, bus.Forwarded(number), [response])
 
     def _log_dir_failed(self, event: Received, message: bus.LogDirFailed, turn: Turn) -> None:
         session = self.brokers.session(event.source, event.source_epoch, message.broker_epoch)
@@ -434,7 +434,7 @@ class ControllerCore:
             decision.add(r.ClockAdvanced(turn.real_ms, by_ms))
             decision.trace(ClockAdvanced(by_ms, message.ahead_ms))
             self._commit(turn, decision)
-        self.outbox.answer(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
+        self.outbox.respond(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
 
     # --- time -----------------------------------------------------------------------------------
 

@@ -40,7 +40,7 @@ class ForwardTimer(Timer):
     """An answer may have waited for the brokers for `FORWARD_WAIT_MS`."""
 
 
-class PendingAnswer(msgspec.Struct):
+class PendingResponse(msgspec.Struct):
     """An answer that is sent when the metadata log is committed up to `offset` (exclusive)."""
 
     offset: int
@@ -49,10 +49,10 @@ class PendingAnswer(msgspec.Struct):
     payload: Sequence[Buffer] = ()
 
 
-class UnappliedAnswer(msgspec.Struct):
+class UnappliedResponse(msgspec.Struct):
     """An answer whose records are committed, but not yet applied by all brokers."""
 
-    pending: PendingAnswer
+    pending: PendingResponse
     deadline_ms: int
 
 
@@ -61,20 +61,20 @@ class Outbox:
         self.log = log
         self.image = image
         self.brokers = brokers
-        self.pending: deque[PendingAnswer] = deque()
+        self.pending: deque[PendingResponse] = deque()
         """In ascending order of `offset`."""
-        self._unapplied: deque[UnappliedAnswer] = deque()
+        self._unapplied: deque[UnappliedResponse] = deque()
         self._published_offset = log.end_offset
         """The end of the changes that were sent to the brokers. After a start, brokers are assumed
         to have the loaded metadata; their heartbeats show if they do not."""
 
-    def answer(self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()) -> None:
+    def respond(self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()) -> None:
         """Send a message when everything that has been decided so far is committed.
 
         If the disk does not respond and too many messages wait, this one is dropped. Senders repeat
         their requests when they receive no answer."""
         if len(self.pending) < LIMITS.purgatory_requests:
-            self.pending.append(PendingAnswer(self.log.end_offset, target, message, payload))
+            self.pending.append(PendingResponse(self.log.end_offset, target, message, payload))
 
     def publish(self, turn: Turn) -> bool:
         """Send everything that may be sent now. Returns whether more records are committed than at
@@ -98,7 +98,7 @@ class Outbox:
         if turn.now_ms - session.sent_ms >= RESEND_AFTER_MS or session.sent < session.applied:
             self._send_delta(session, session.applied, turn)
 
-    def _release(self, pending: PendingAnswer, turn: Turn) -> None:
+    def _release(self, pending: PendingResponse, turn: Turn) -> None:
         message = pending.message
         match message:
             case bus.Registered():
@@ -109,7 +109,7 @@ class Outbox:
                 image = monitoring.Image(message.request, self.log.committed_offset, message.number)
                 turn.send(pending.target, image, [r.encode_all(self.log.image.records())])
             case bus.Forwarded() | ClockMoved() if len(self._unapplied) < LIMITS.purgatory_requests:
-                self._unapplied.append(UnappliedAnswer(pending, turn.now_ms + FORWARD_WAIT_MS))
+                self._unapplied.append(UnappliedResponse(pending, turn.now_ms + FORWARD_WAIT_MS))
                 turn.after(FORWARD_WAIT_MS, ForwardTimer())
             case _:
                 turn.send(pending.target, message, pending.payload)
@@ -124,11 +124,11 @@ class Outbox:
         applied = min((sessions[id].applied for id in alive), default=self.log.end_offset)
         while self._unapplied:
             first = self._unapplied[0]
-            answer = first.pending
-            if answer.offset > applied and turn.now_ms < first.deadline_ms:
+            response = first.pending
+            if response.offset > applied and turn.now_ms < first.deadline_ms:
                 break
             self._unapplied.popleft()
-            turn.send(answer.target, answer.message, answer.payload)
+            turn.send(response.target, response.message, response.payload)
 
     def _send_image(self, session: Session, turn: Turn) -> None:
         committed = self.log.committed_offset

@@ -15,12 +15,12 @@ from typing import Final
 
 import msgspec
 
-ANSWERS_KEPT: Final = 1000
+RESPONSES_KEPT: Final = 1000
 """How many answers are kept for one broker. Beyond that the oldest are forgotten, and their
 requests are ignored if they arrive again."""
 
 
-class Answers(msgspec.Struct):
+class KeptResponses(msgspec.Struct):
     """The answers to the requests of one broker."""
 
     incarnation: int = 0
@@ -47,7 +47,7 @@ class Answers(msgspec.Struct):
             self.incarnation, self.first_open = incarnation, 0
             self.responses.clear()
         self.responses[number] = response
-        if len(self.responses) > ANSWERS_KEPT:
+        if len(self.responses) > RESPONSES_KEPT:
             first_open = max(first_open, min(self.responses) + 1)
         self.first_open = max(self.first_open, first_open)
         for ended in [number for number in self.responses if number < self.first_open]:

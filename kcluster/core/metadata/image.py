@@ -15,7 +15,7 @@ import msgspec
 from kcluster.core.cluster_clock import REAL_TIME
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
-from kcluster.core.metadata.answers import Answers
+from kcluster.core.metadata.answers import KeptResponses
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
 from kcluster.model import NO_LEADER, TopicPartition
@@ -75,7 +75,7 @@ class ClusterImage:
         self.fenced_producer_ids_end = 0
         """Transactional producers with a lower id are fenced (`ProducersFenced`)."""
         self.clock = REAL_TIME
-        self.answers: dict[int, Answers] = {}
+        self.responses: dict[int, KeptResponses] = {}
         """The answers to forwarded requests that have changed the metadata, by broker id. Only the
         controller needs them, so brokers have none."""
         self.next_offset = 0
@@ -164,19 +164,21 @@ class ClusterImage:
                 # Level 0 is kept too: without an entry, a feature has its default level.
                 self.features[record.name] = record.level
             case r.RequestAnswered():
-                answers = self.answers.setdefault(record.broker_id, Answers())
-                answers.keep(record.incarnation, record.number, record.first_open, record.response)
+                responses = self.responses.setdefault(record.broker_id, KeptResponses())
+                responses.keep(
+                    record.incarnation, record.number, record.first_open, record.response
+                )
 
-    def answer_records(self) -> list[r.Record]:
-        """Records that give `answers` when they are replayed in this order."""
+    def response_records(self) -> list[r.Record]:
+        """Records that give `responses` when they are replayed in this order."""
         return [
             r.RequestAnswered(broker_id, kept.incarnation, number, kept.first_open, response)
-            for broker_id, kept in sorted(self.answers.items())
+            for broker_id, kept in sorted(self.responses.items())
             for number, response in sorted(kept.responses.items())
         ]
 
     def records(self) -> list[r.Record]:
-        """Records that give this image when they are replayed in this order, except `answers`."""
+        """Records that give this image when they are replayed in this order, except `responses`."""
         out: list[r.Record] = [r.ClusterCreated(self.cluster_id)] if self.cluster_id else []
         out += [r.FeatureChanged(name, level) for name, level in sorted(self.features.items())]
         for _, broker in sorted(self.brokers.items()):

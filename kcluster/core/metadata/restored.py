@@ -42,7 +42,7 @@ def restored_files(saved: Files, present: Files) -> dict[str, bytes]:
         for index, state in topic.partitions.items():
             topic.partitions[index] = msgspec.structs.replace(state, leader_epoch=offset)
     # The cluster may be a new one, whose incarnations begin again.
-    image.answers.clear()
+    image.responses.clear()
     for broker in image.brokers.values():
         broker.incarnation = 0
     return {

@@ -4,7 +4,7 @@
       magic (20 bytes) | next_offset, CRC-32C of the payload, size of the payload | payload
 
 The payload has the records of `ClusterImage.records()`, like that of a `Registered` message, and
-those of `ClusterImage.answer_records()`. A damaged snapshot is ignored, but not deleted. The log
+those of `ClusterImage.response_records()`. A damaged snapshot is ignored, but not deleted. The log
 then loads the one before it, and the records after that.
 """
 
@@ -30,7 +30,7 @@ def file_name(next_offset: int) -> str:
 
 
 def encode_snapshot(image: ClusterImage) -> bytes:
-    payload = r.encode_all(image.records() + image.answer_records())
+    payload = r.encode_all(image.records() + image.response_records())
     return _MAGIC + _HEAD.pack(image.next_offset, crc32.iscsi(payload), len(payload)) + payload
 
 

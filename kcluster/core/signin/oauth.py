@@ -35,7 +35,7 @@ class OauthExchange:
         self._refused: Rejected | None = None
         """Why the token was refused. The client does not know yet that it has failed."""
 
-    def answer(self, message: bytes) -> Accepted | Challenge | Rejected:
+    def evaluate(self, message: bytes) -> Accepted | Challenge | Rejected:
         if self._refused is not None:
             return self._refused
         found = _FIRST.fullmatch(message.decode("utf-8", "replace"))

@@ -66,7 +66,7 @@ class PlainExchange:
         self._credentials = credentials
         self._secret = secret
 
-    def answer(self, token: bytes) -> PasswordCheck | Rejected:
+    def evaluate(self, token: bytes) -> PasswordCheck | Rejected:
         try:
             authorized, user, password = token.decode().split("\0")
         except ValueError:  # also of the decoder

@@ -96,7 +96,7 @@ class ScramExchange:
         self._signatures: list[hmac.HMAC] = []
         """The signatures of the client and of the broker, up to the end of the first messages."""
 
-    def answer(self, token: bytes) -> StepResult:
+    def evaluate(self, token: bytes) -> StepResult:
         try:
             text = token.decode()
         except UnicodeDecodeError:

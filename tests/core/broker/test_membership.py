@@ -198,12 +198,14 @@ def test_a_delayed_answer_waits_for_new_metadata_or_its_time_limit() -> None:
     assert core.peers.is_dead(2)
     told: list[str] = []
     is_over = lambda: core.image.partition(TP).leader == 1  # noqa: E731
-    core.context.delayed_answers.add(stage[1].turn, 50, is_over, lambda turn: told.append("first"))
+    core.context.delayed_responses.add(
+        stage[1].turn, 50, is_over, lambda turn: told.append("first")
+    )
     stage[1].run()
     assert told == []
     stage.change(leader=1, isr=[1])
     assert told == ["first"]
-    core.context.delayed_answers.add(
+    core.context.delayed_responses.add(
         stage[1].turn, 50, lambda: False, lambda turn: told.append("second")
     )
     stage[1].run()

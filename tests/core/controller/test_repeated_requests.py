@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.metadata.answers import ANSWERS_KEPT
+from kcluster.core.metadata.answers import RESPONSES_KEPT
 from kcluster.errors import ErrorCode
 from kcluster.wire import bus
 from kcluster.wire.apis import APIS
@@ -94,7 +94,7 @@ def test_a_snapshot_has_the_answers(p: Playbook) -> None:
 def test_the_answers_for_which_no_broker_waits_are_forgotten(p: Playbook) -> None:
     asks(p, 7, CREATION, 7)
     asks(p, 8, DELETION, 6, first_open=8)
-    assert list(p.image.answers[1].responses) == [8]
+    assert list(p.image.responses[1].responses) == [8]
     # A message that arrives so late must not create the topic again, either.
     asks(p, 9, dt.DeleteTopicsRequest(topics=[dt.DeleteTopicState(name="new")]), 6, first_open=9)
     assert asks(p, 7, CREATION, 7) is None
@@ -112,7 +112,7 @@ def test_the_number_of_kept_answers_has_a_limit(p: Playbook) -> None:
     valid = ct.CreateTopicsRequest(
         topics=[ct.CreatableTopic(name="valid", num_partitions=1)], validate_only=True
     )
-    for number in range(1, ANSWERS_KEPT + 2):
+    for number in range(1, RESPONSES_KEPT + 2):
         asks(p, number, valid, 7)
-    assert len(p.core.image.answers[1].responses) == ANSWERS_KEPT
+    assert len(p.core.image.responses[1].responses) == RESPONSES_KEPT
     assert asks(p, 0, DELETION, 6) is None

@@ -364,7 +364,7 @@ def test_a_snapshot_and_the_records_after_it_equal_a_full_replay_of_any_log(
             rig.sync_all()
     loaded = Rig(rig.disk).image
     assert loaded.records() == full.records()
-    assert loaded.answer_records() == full.answer_records()
+    assert loaded.response_records() == full.response_records()
     end = rig.log.committed_offset
     rig.disk.lose_power()
     again = Rig(rig.disk)

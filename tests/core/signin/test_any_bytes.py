@@ -39,7 +39,7 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
     ]
     for exchange in exchanges:
         for message in messages:
-            answer = exchange.answer(message)
+            answer = exchange.evaluate(message)
             assert not isinstance(answer, Accepted)
             if isinstance(answer, Rejected | PasswordCheck):
                 break
@@ -52,7 +52,7 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
 def test_no_token_is_too_strange(header: dict[str, Any], claims: dict[str, Any]) -> None:
     token = f"{token_maker.unsigned(claims, **header)}.AAAA"
     message = f"n,,\x01auth=Bearer {token}\x01\x01".encode()
-    assert not isinstance(OauthExchange(RULES, 0).answer(message), Accepted)
+    assert not isinstance(OauthExchange(RULES, 0).evaluate(message), Accepted)
     rules = TokenRules(accepts_unsigned=True, issuer="me", audience=["kafka"])
     token = f"{token_maker.unsigned(claims, alg='none')}."
-    OauthExchange(rules, 0).answer(f"n,,\x01auth=Bearer {token}\x01\x01".encode())
+    OauthExchange(rules, 0).evaluate(f"n,,\x01auth=Bearer {token}\x01\x01".encode())

@@ -99,24 +99,26 @@ def exchange() -> OauthExchange:
 def test_a_client_signs_in_with_a_token() -> None:
     token = maker.signed(CLAIMS)
     accepted = Accepted("alice", ends_ms=NOW_MS + 60_000)
-    assert exchange().answer(first(token)) == accepted
-    assert exchange().answer(first(token, "n,a=alice,")) == accepted
-    assert isinstance(exchange().answer(first(token, "n,a=bob,")), Rejected)
+    assert exchange().evaluate(first(token)) == accepted
+    assert exchange().evaluate(first(token, "n,a=alice,")) == accepted
+    assert isinstance(exchange().evaluate(first(token, "n,a=bob,")), Rejected)
 
 
 def test_a_client_learns_of_a_bad_token_before_the_error() -> None:
     broker = exchange()
-    assert broker.answer(first(UNSIGNED)) == Challenge(INVALID)
-    answer = broker.answer(b"\x01")
+    assert broker.evaluate(first(UNSIGNED)) == Challenge(INVALID)
+    answer = broker.evaluate(b"\x01")
     assert isinstance(answer, Rejected)
     assert answer.why.startswith("it is not signed")
 
 
 @pytest.mark.parametrize("message", [b"", b"\x01", b"n,,", b"n,,\x01auth=Basic x\x01\x01", b"\xff"])
 def test_other_messages_are_refused(message: bytes) -> None:
-    assert isinstance(exchange().answer(message), Rejected)
+    assert isinstance(exchange().evaluate(message), Rejected)
 
 
 def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
     cases = first_messages.OAUTHBEARER
-    assert {text: exchange().answer(text.encode()) == Challenge(INVALID) for text in cases} == cases
+    assert {
+        text: exchange().evaluate(text.encode()) == Challenge(INVALID) for text in cases
+    } == cases

@@ -4,7 +4,7 @@ A file has the name of its API, and a function `handle`. Its docstring says what
 versions there are, and where the answers differ from those of Kafka.
 
 `handle(broker, call, request, turn)` returns the response. It returns None when the request is
-answered later with `call.answer`, or never, with `call.forget` (Produce with acks=0). `broker` has
+answered later with `call.respond`, or never, with `call.forget` (Produce with acks=0). `broker` has
 the parts of the broker that handlers may use (`parts.py`). A module is imported when the first
 request for its API arrives, which keeps the start of a broker short.
 

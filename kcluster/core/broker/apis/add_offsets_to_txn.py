@@ -40,24 +40,26 @@ def handle(
         return AddOffsetsToTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
     producer = Producer(request.producer_id, request.producer_epoch)
 
-    def answer(later: Turn, error: ErrorCode, _: Producer | None = None) -> None:
-        call.answer(later, AddOffsetsToTxnResponse(error_code=error))
+    def respond(later: Turn, error: ErrorCode, _: Producer | None = None) -> None:
+        call.respond(later, AddOffsetsToTxnResponse(error_code=error))
 
     def add(later: Turn) -> None:
         partition = broker.groups.partition_of(group_id)
         if partition is None:
-            answer(later, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+            respond(later, ErrorCode.COORDINATOR_NOT_AVAILABLE)
             return
         place = {TopicPartition(OFFSETS_TOPIC, partition)}
 
         def act(now: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
             shard.add_partitions(now, id, producer, place, waiting.done)
 
-        broker.transactional_requests.serve(call, later, id, FENCED_VERSION, act, answer)
+        broker.transactional_requests.serve(call, later, id, FENCED_VERSION, act, respond)
 
     if broker.groups.partitions():
         add(turn)
     else:
         broker.groups.create(turn)
-        broker.delayed_answers.add(turn, CREATED_MS, lambda: bool(broker.groups.partitions()), add)
+        broker.delayed_responses.add(
+            turn, CREATED_MS, lambda: bool(broker.groups.partitions()), add
+        )
     return None

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.core.broker.transactional_requests import TransactionalRequest
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.log.producers import EPOCH_FOR_EACH
@@ -50,10 +50,10 @@ def handle(
     broker: BrokerContext, call: Call, request: AddPartitionsToTxnRequest, turn: Turn
 ) -> AddPartitionsToTxnResponse | None:
     if call.header.api_version >= BROKER_VERSION:
-        combined = CombinedAnswer[AddPartitionsToTxnResult](
+        combined = CombinedResponse[AddPartitionsToTxnResult](
             turn,
             len(request.transactions),
-            lambda later, results: call.answer(
+            lambda later, results: call.respond(
                 later, AddPartitionsToTxnResponse(results_by_transaction=results)
             ),
         )
@@ -67,12 +67,12 @@ def handle(
         topics=request.v3_and_below_topics,
     )
 
-    def answer(later: Turn, result: AddPartitionsToTxnResult) -> None:
-        call.answer(
+    def respond(later: Turn, result: AddPartitionsToTxnResult) -> None:
+        call.respond(
             later, AddPartitionsToTxnResponse(results_by_topic_v3_and_below=result.topic_results)
         )
 
-    _serve(broker, call, transaction, turn, answer)
+    _serve(broker, call, transaction, turn, respond)
     return None
 
 
@@ -81,7 +81,7 @@ def _serve(
     call: Call,
     asked: AddPartitionsToTxnTransaction,
     turn: Turn,
-    answer: Callable[[Turn, AddPartitionsToTxnResult], None],
+    reply: Callable[[Turn, AddPartitionsToTxnResult], None],
 ) -> None:
     """Add partitions to one transaction, or verify that they are in it."""
     id = asked.transactional_id
@@ -92,7 +92,7 @@ def _serve(
 
     def respond(later: Turn, error_of: ErrorOf) -> None:
         results = _results(asked.topics, error_of)
-        answer(later, AddPartitionsToTxnResult(transactional_id=id, topic_results=results))
+        reply(later, AddPartitionsToTxnResult(transactional_id=id, topic_results=results))
 
     if not id:
         respond(turn, lambda tp: ErrorCode.INVALID_REQUEST)

@@ -36,24 +36,24 @@ def handle(
     starts: dict[Part, int] = {}
     for asked in request.topics:
         topic = broker.state.image.topics.get(asked.topic_name)
-        answer = AlterShareGroupOffsetsResponseTopic(topic_name=asked.topic_name)
-        response.responses.append(answer)
+        topic_result = AlterShareGroupOffsetsResponseTopic(topic_name=asked.topic_name)
+        response.responses.append(topic_result)
         if topic is not None:
-            answer.topic_id = TopicId(topic.id)
+            topic_result.topic_id = TopicId(topic.id)
         for each in asked.partitions:
             result = AlterShareGroupOffsetsResponsePartition(each.partition_index)
-            answer.partitions.append(result)
+            topic_result.partitions.append(result)
             if topic is None or each.partition_index not in topic.partitions:
                 result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif each.start_offset < NO_START:
                 result.error_code = ErrorCode.INVALID_REQUEST
                 result.error_message = f"The start offset {each.start_offset} is negative."
             else:
-                starts[answer.topic_id, each.partition_index] = each.start_offset
+                starts[topic_result.topic_id, each.partition_index] = each.start_offset
 
     def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         refusal = AlterShareGroupOffsetsResponse(error_code=error, error_message=message)
-        call.answer(later, refusal if error else response)
+        call.respond(later, refusal if error else response)
 
     def alter(later: Turn, shard: GroupShard) -> None:
         table = shard.share_table()

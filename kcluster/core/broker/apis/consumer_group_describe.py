@@ -24,7 +24,7 @@ from kcluster.wire.messages.consumer_group_describe import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.groups import Respond
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
     from kcluster.core.coordinators.groups.consumer.member import Part
@@ -39,11 +39,11 @@ CONSUMER_MEMBER = 1
 def handle(
     broker: BrokerContext, call: Call, request: ConsumerGroupDescribeRequest, turn: Turn
 ) -> None:
-    def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
+    def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         group = shard.find_consumer(id)
         if group is None:
             what = "is not a consumer group" if shard.exists(id) else "not found"
-            answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
+            reply(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
         described = _describe(group, assignor, broker.state.image)
@@ -52,12 +52,12 @@ def handle(
         )
 
         def committed(when: Turn, error: ErrorCode) -> None:
-            answer(when, _refusal(id, error) if error else described)
+            reply(when, _refusal(id, error) if error else described)
 
         shard.when_committed(later, group.written_end, committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
-        call.answer(later, ConsumerGroupDescribeResponse(groups=described))
+        call.respond(later, ConsumerGroupDescribeResponse(groups=described))
 
     broker.groups.serve_each(turn, request.group_ids, describe, _refusal, respond, needs_id=True)
 

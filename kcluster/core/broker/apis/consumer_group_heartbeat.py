@@ -28,7 +28,7 @@ def handle(
     broker: BrokerContext, call: Call, request: ConsumerGroupHeartbeatRequest, turn: Turn
 ) -> None:
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
-        call.answer(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
+        call.respond(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def beat(later: Turn, shard: GroupShard) -> None:
         try:
@@ -39,7 +39,7 @@ def handle(
                 call.header.client_id or "",
                 call.client_host,
                 later,
-                call.answer,
+                call.respond,
                 broker.sees(call.connection),
             )
         except ApiError as error:

@@ -33,7 +33,7 @@ def handle(broker: BrokerContext, call: Call, request: DeleteGroupsRequest, turn
             DeletableGroupResult(group_id=name, error_code=error)
             for name, error in zip(names, errors, strict=True)
         ]
-        call.answer(later, DeleteGroupsResponse(results=results))
+        call.respond(later, DeleteGroupsResponse(results=results))
 
     broker.groups.serve_each(turn, names, _delete, lambda _, error: error, respond)
 

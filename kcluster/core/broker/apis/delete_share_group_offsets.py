@@ -31,7 +31,7 @@ def handle(
 
     def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         refusal = DeleteShareGroupOffsetsResponse(error_code=error, error_message=message)
-        call.answer(later, refusal if error else response)
+        call.respond(later, refusal if error else response)
 
     def delete(later: Turn, shard: GroupShard) -> None:
         table = shard.share_table()

@@ -23,7 +23,7 @@ from kcluster.wire.messages.describe_groups import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.groups import Respond
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
@@ -32,7 +32,7 @@ NOT_FOUND_VERSION = 6
 
 
 def handle(broker: BrokerContext, call: Call, request: DescribeGroupsRequest, turn: Turn) -> None:
-    def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
+    def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         group = shard.find(id)
         if group is None:
             described = _not_found(id, call.header.api_version, shard.exists(id))
@@ -42,13 +42,13 @@ def handle(broker: BrokerContext, call: Call, request: DescribeGroupsRequest, tu
             described.authorized_operations = permitted_operations.group_operations(
                 request.include_authorized_operations
             )
-        answer(later, described)
+        reply(later, described)
 
     def refusal(id: str, error: ErrorCode) -> DescribedGroup:
         return DescribedGroup(group_id=id, error_code=error)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
-        call.answer(later, DescribeGroupsResponse(groups=described))
+        call.respond(later, DescribeGroupsResponse(groups=described))
 
     broker.groups.serve_each(turn, request.groups, describe, refusal, respond)
 

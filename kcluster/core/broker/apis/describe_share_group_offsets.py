@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import leadership
 from kcluster.core.broker.apis.list_offsets import LATEST
-from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.errors import ErrorCode
 from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.describe_share_group_offsets import (
@@ -36,7 +36,7 @@ from kcluster.wire.share_commands import Describe, Result, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.groups import Respond
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
@@ -54,13 +54,13 @@ def handle(
         later: Turn,
         shard: GroupShard,
         asked: DescribeShareGroupOffsetsRequestGroup,
-        answer: Answer[Described],
+        reply: Respond[Described],
     ) -> None:
         broker.shares.check_enabled()
-        _describe(broker, shard, asked, later, answer)
+        _describe(broker, shard, asked, later, reply)
 
     def respond(later: Turn, groups: list[Described]) -> None:
-        call.answer(later, DescribeShareGroupOffsetsResponse(groups=groups))
+        call.respond(later, DescribeShareGroupOffsetsResponse(groups=groups))
 
     broker.groups.serve_each(
         turn, request.groups, describe, _refusal, respond,
@@ -77,7 +77,7 @@ def _describe(
     shard: GroupShard,
     asked: DescribeShareGroupOffsetsRequestGroup,
     turn: Turn,
-    answer: Answer[Described],
+    respond: Respond[Described],
 ) -> None:
     image, id = broker.state.image, asked.group_id
     group = shard.share_table().groups.get(id)
@@ -102,7 +102,7 @@ def _describe(
 
     def with_states(later: Turn, results: list[Result]) -> None:
         if any(result.error not in _FINAL_RESULTS for result in results):
-            answer(later, _refusal(id, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+            respond(later, _refusal(id, ErrorCode.COORDINATOR_NOT_AVAILABLE))
             return
         for tp, result in zip(stored, results, strict=True):
             state = result.snapshot
@@ -115,7 +115,7 @@ def _describe(
     def with_ends(later: Turn, ends: dict[TopicPartition, int]) -> None:
         for tp, end in ends.items():
             rows[tp].lag = max(end - rows[tp].start_offset - complete[tp], 0)
-        answer(later, Described(group_id=id, topics=list(topics.values())))
+        respond(later, Described(group_id=id, topics=list(topics.values())))
 
     broker.shares.ask_all(turn, [Describe(keys[tp]) for tp in stored], with_states)
 
@@ -134,7 +134,7 @@ def _ask_for_ends(
         by_leader.setdefault(leader, {}).setdefault(name, []).append(wanted)
     by_leader.pop(NO_LEADER, None)
 
-    def answered(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
+    def with_responses(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
         ends = {
             TopicPartition(topic.name, each.partition_index): each.offset
             for response in filter(None, responses)
@@ -144,7 +144,7 @@ def _ask_for_ends(
         }
         done(later, ends)
 
-    combined = CombinedAnswer(turn, len(by_leader), answered)
+    combined = CombinedResponse(turn, len(by_leader), with_responses)
     for number, (leader, topics) in enumerate(by_leader.items()):
         listed = [ListOffsetsTopic(name=name, partitions=its) for name, its in topics.items()]
         request = ListOffsetsRequest(replica_id=-1, topics=listed)

@@ -42,11 +42,11 @@ def handle(
         else:
             shard.end(later, id, producer, waiting.done, commits=request.committed)
 
-    def answer(later: Turn, error: ErrorCode, successor: Producer | None) -> None:
+    def respond(later: Turn, error: ErrorCode, successor: Producer | None) -> None:
         response = EndTxnResponse(error_code=error)
         if successor is not None and not error:
             response.producer_id, response.producer_epoch = successor
-        call.answer(later, response)
+        call.respond(later, response)
 
-    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, answer)
+    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, respond)
     return None

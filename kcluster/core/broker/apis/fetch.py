@@ -135,10 +135,10 @@ class DelayedFetch(Waiter):
         reading = Reading(self, is_last=self.is_late)
         if self.is_late or reading.is_enough:
             self.broker.deadlines.remove(self)
-            self.answer(turn, reading)
+            self.respond(turn, reading)
 
     def expire(self, turn: Turn) -> None:
-        self.answer(turn, Reading(self, is_last=True))
+        self.respond(turn, Reading(self, is_last=True))
 
     def wait(self, turn: Turn, roles: Sequence[LeaderState | FollowerState]) -> None:
         self.roles = roles
@@ -146,7 +146,7 @@ class DelayedFetch(Waiter):
             role.fetches[self] = None
         self.broker.deadlines.add(turn, self.request.max_wait_ms, self)
 
-    def answer(self, turn: Turn, reading: Reading) -> None:
+    def respond(self, turn: Turn, reading: Reading) -> None:
         """Answer now. If the answer has records and an earlier request of the connection is not
         yet answered, read again when that is done: the files may change meanwhile."""
         for role in self.roles:
@@ -157,7 +157,7 @@ class DelayedFetch(Waiter):
             self.call.when_next = self.wake
             return
         self.is_done = True
-        self.call.answer(turn, reading.response)
+        self.call.respond(turn, reading.response)
         if not self.call.is_withheld:
             reading.count()
 
@@ -397,7 +397,7 @@ def handle(
             return None
     reading = Reading(fetch)
     if reading.is_enough or not may_wait:
-        fetch.answer(turn, reading)
+        fetch.respond(turn, reading)
     else:
         fetch.wait(turn, reading.roles)
     return None

@@ -45,17 +45,17 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
     }
     topic = topics.get(request.key_type)
 
-    def answer(later: Turn) -> None:
+    def respond(later: Turn) -> None:
         if topic is None:
             refusal = f"coordinators of type {request.key_type} are not supported"
             found = [_missing(key, ErrorCode.INVALID_REQUEST, refusal) for key in keys]
         else:
             found = [_find(broker, call, topic, key) for key in keys]
         if is_batched:
-            call.answer(later, FindCoordinatorResponse(coordinators=found))
+            call.respond(later, FindCoordinatorResponse(coordinators=found))
             return
         [one] = found
-        call.answer(
+        call.respond(
             later,
             FindCoordinatorResponse(
                 error_code=one.error_code,
@@ -67,13 +67,13 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
         )
 
     if topic is None:
-        answer(turn)
+        respond(turn)
     elif topic.partitions():
-        _answer_when_led(broker, topic, keys, turn, answer)
+        _respond_when_led(broker, topic, keys, turn, respond)
     else:
         topic.create(turn)
-        broker.delayed_answers.add(
-            turn, CREATED_MS, lambda: _are_led(broker, topic, keys, set()), answer
+        broker.delayed_responses.add(
+            turn, CREATED_MS, lambda: _are_led(broker, topic, keys, set()), respond
         )
 
 
@@ -116,8 +116,8 @@ def _are_led(
     return NO_LEADER not in leaders and not leaders & doubtful
 
 
-def _answer_when_led(
-    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, answer: Then
+def _respond_when_led(
+    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, respond: Then
 ) -> None:
     others = broker.other_brokers
     leaders = {_leader(broker, topic, key) for key in keys} - {broker.state.broker_id, NO_LEADER}
@@ -125,8 +125,8 @@ def _answer_when_led(
 
     def then(later: Turn) -> None:
         others.end_probe(probe)
-        answer(later)
+        respond(later)
 
-    broker.delayed_answers.add(
-        turn, ELECTION_MS, lambda: _are_led(broker, topic, keys, others.unanswered(probe)), then
+    broker.delayed_responses.add(
+        turn, ELECTION_MS, lambda: _are_led(broker, topic, keys, others.silent(probe)), then
     )

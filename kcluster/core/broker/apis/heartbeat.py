@@ -24,7 +24,7 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
     def refuse(later: Turn, error: ErrorCode) -> None:
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
             error = ErrorCode.NONE
-        call.answer(later, HeartbeatResponse(error_code=error))
+        call.respond(later, HeartbeatResponse(error_code=error))
 
     def beat(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
@@ -33,6 +33,6 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
             classic.heartbeat(shard, group, *member, later)
         else:
             rebalance.heartbeat(shard, request.group_id, *member, later)
-        call.answer(later, HeartbeatResponse())
+        call.respond(later, HeartbeatResponse())
 
     broker.groups.serve_named(turn, request.group_id, beat, refuse)

@@ -36,12 +36,12 @@ def handle(
     if id == "" or (request.producer_id < 0) != (request.producer_epoch < 0):
         return _response(ErrorCode.INVALID_REQUEST, None)
 
-    def answer(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
-        call.answer(later, _response(error, producer))
+    def respond(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
+        call.respond(later, _response(error, producer))
 
     if id is None:
         broker.producer_ids.ask(
-            turn, lambda later, error, new_id: answer(later, error, Producer(new_id, 0))
+            turn, lambda later, error, new_id: respond(later, error, Producer(new_id, 0))
         )
         return None
     expected = Producer(request.producer_id, request.producer_epoch)
@@ -55,7 +55,7 @@ def handle(
             waiting.done,
         )
 
-    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, answer)
+    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, respond)
     return None
 
 

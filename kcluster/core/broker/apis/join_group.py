@@ -27,13 +27,13 @@ NULL_PROTOCOL_VERSION = 7
 def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: Turn) -> None:
     version = call.header.api_version
 
-    def answer(later: Turn, response: JoinGroupResponse) -> None:
+    def respond(later: Turn, response: JoinGroupResponse) -> None:
         if response.protocol_name is None and version < NULL_PROTOCOL_VERSION:
             response.protocol_name = ""
-        call.answer(later, response)
+        call.respond(later, response)
 
     def refuse(later: Turn, error: ErrorCode) -> None:
-        answer(later, join_error(error, request.member_id))
+        respond(later, join_error(error, request.member_id))
 
     def join(later: Turn, shard: GroupShard) -> None:
         joining.join(
@@ -43,7 +43,7 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
             call.header.client_id or "",
             call.client_host,
             later,
-            answer,
+            respond,
             broker.sees(call.connection),
         )
 

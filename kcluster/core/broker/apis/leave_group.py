@@ -33,14 +33,14 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
     members = request.members if is_batched else [MemberIdentity(member_id=request.member_id)]
 
     def refuse(later: Turn, error: ErrorCode) -> None:
-        call.answer(later, LeaveGroupResponse(error_code=error))
+        call.respond(later, LeaveGroupResponse(error_code=error))
 
     def left(later: Turn, outcomes: list[MemberResponse]) -> None:
         if is_batched:
             response = LeaveGroupResponse(members=outcomes)
         else:
             response = LeaveGroupResponse(error_code=outcomes[0].error_code)
-        call.answer(later, response)
+        call.respond(later, response)
 
     def leave(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)

@@ -63,7 +63,7 @@ def handle(
         return None
     leaders = _doubtful_leaders(broker, version, request)
     if leaders:
-        _answer_when_led(broker, call, request, leaders, turn)
+        _respond_when_led(broker, call, request, leaders, turn)
         return None
     return respond(broker, call, request, turn)
 
@@ -246,7 +246,7 @@ def _doubtful_leaders(broker: BrokerContext, version: int, request: MetadataRequ
     return leaders
 
 
-def _answer_when_led(
+def _respond_when_led(
     broker: BrokerContext, call: Call, request: MetadataRequest, leaders: set[int], turn: Turn
 ) -> None:
     version = call.header.api_version
@@ -254,18 +254,18 @@ def _answer_when_led(
     probe = others.probe(turn, leaders)
 
     def is_led() -> bool:
-        unanswered = others.unanswered(probe)
-        return not unanswered or not any(
-            state.leader in unanswered
+        silent = others.silent(probe)
+        return not silent or not any(
+            state.leader in silent
             for topic in _asked_topics(broker, version, request)
             for state in topic.partitions.values()
         )
 
-    def answer(later: Turn) -> None:
+    def reply(later: Turn) -> None:
         others.end_probe(probe)
-        call.answer(later, respond(broker, call, request, later))
+        call.respond(later, respond(broker, call, request, later))
 
-    broker.delayed_answers.add(turn, ELECTION_MS, is_led, answer)
+    broker.delayed_responses.add(turn, ELECTION_MS, is_led, reply)
 
 
 def _asked_topics(
@@ -304,21 +304,21 @@ def _create(
         for name in names
     ]
 
-    def answer(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+    def reply(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
         errors = dict.fromkeys(names, int(ErrorCode.LEADER_NOT_AVAILABLE))
         for topic in results:
             if topic.error_code not in _SOON:
                 errors[topic.name] = topic.error_code
         soon = [name for name in names if errors[name] == ErrorCode.LEADER_NOT_AVAILABLE]
         # The topic may have been created, but this broker has not applied that yet.
-        broker.delayed_answers.add(
+        broker.delayed_responses.add(
             later,
             ELECTION_MS,
             lambda: all(name in broker.state.image.topics for name in soon),
-            lambda held: call.answer(held, respond(broker, call, request, held, errors)),
+            lambda held: call.respond(held, respond(broker, call, request, held, errors)),
         )
 
-    create_topics(broker.forwards, turn, topics, CREATION_MS, answer, call.header.client_id)
+    create_topics(broker.forwards, turn, topics, CREATION_MS, reply, call.header.client_id)
 
 
 _SOON: Final = frozenset(

@@ -83,7 +83,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
     def done(later: Turn, error: ErrorCode) -> None:
         for part in waiting:
             part.error_code = error
-        call.answer(later, response)
+        call.respond(later, response)
 
     def commit(later: Turn, shard: GroupShard) -> None:
         commits.commit(

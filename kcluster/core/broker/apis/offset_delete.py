@@ -38,7 +38,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
             outcomes[name, index] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
     def refuse(later: Turn, error: ErrorCode) -> None:
-        call.answer(later, OffsetDeleteResponse(error_code=error))
+        call.respond(later, OffsetDeleteResponse(error_code=error))
 
     def done(later: Turn, error: ErrorCode) -> None:
         if error:
@@ -57,7 +57,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
             )
             for topic in request.topics
         ]
-        call.answer(later, OffsetDeleteResponse(topics=topics))
+        call.respond(later, OffsetDeleteResponse(topics=topics))
 
     def delete(later: Turn, shard: GroupShard) -> None:
         wanted = [partition for partition in partitions if partition not in outcomes]

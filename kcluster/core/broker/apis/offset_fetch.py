@@ -35,7 +35,7 @@ from kcluster.wire.messages.offset_fetch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.groups import Respond
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
@@ -56,7 +56,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
         later: Turn,
         shard: GroupShard,
         wanted: OffsetFetchRequestGroup,
-        answer: Answer[OffsetFetchResponseGroup],
+        reply: Respond[OffsetFetchResponseGroup],
     ) -> None:
         group_id = wanted.group_id
         commits.check_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
@@ -76,16 +76,16 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
             ]
             entries = commits.fetch(shard, group_id, partitions, is_stable=is_stable)
             topics = [_topic(name, topic, entries) for name, topic in named]
-        answer(later, OffsetFetchResponseGroup(group_id=group_id, topics=topics))
+        reply(later, OffsetFetchResponseGroup(group_id=group_id, topics=topics))
 
     def refusal(group_id: str, error: ErrorCode) -> OffsetFetchResponseGroup:
         return OffsetFetchResponseGroup(group_id=group_id, error_code=error)
 
     def respond(later: Turn, groups: list[OffsetFetchResponseGroup]) -> None:
         if version >= BATCHED_VERSION:
-            call.answer(later, OffsetFetchResponse(groups=groups))
+            call.respond(later, OffsetFetchResponse(groups=groups))
         else:
-            call.answer(later, _old_response(request, version, groups[0]))
+            call.respond(later, _old_response(request, version, groups[0]))
 
     parts = request.groups if version >= BATCHED_VERSION else [_only_group(request)]
     broker.groups.serve_each(turn, parts, fetch, refusal, respond, id_of=lambda part: part.group_id)

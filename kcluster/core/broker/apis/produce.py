@@ -94,18 +94,18 @@ class DelayedProduce(Waiter):
             refuse(part, error)
         if not self.open:
             self.broker.deadlines.remove(self)
-            self._answer(turn)
+            self._respond(turn)
 
     def expire(self, turn: Turn) -> None:
         for part in self.parts:
             if part is not None:
                 refuse(part, ErrorCode.REQUEST_TIMED_OUT)
-        self._answer(turn)
+        self._respond(turn)
 
-    def _answer(self, turn: Turn) -> None:
+    def _respond(self, turn: Turn) -> None:
         self.is_done = True
         self.parts.clear()
-        answer(self.broker, self.call, self.response, turn)
+        respond(self.broker, self.call, self.response, turn)
 
 
 def handle(
@@ -180,7 +180,7 @@ def handle(
             call.forget(turn)
         return None
     if not delayed.open:
-        answer(broker, call, response, turn)
+        respond(broker, call, response, turn)
     elif acks == ALL:
         if broker.deadlines.is_full:
             delayed.expire(turn)
@@ -253,10 +253,10 @@ def refuse(part: PartitionProduceResponse, code: ErrorCode, message: str | None 
     part.error_message = message if message is not None and message != code.name else None
 
 
-def answer(broker: BrokerContext, call: Call, response: ProduceResponse, turn: Turn) -> None:
+def respond(broker: BrokerContext, call: Call, response: ProduceResponse, turn: Turn) -> None:
     if call.header.api_version >= 10:
         _name_leaders(broker, call, response)
-    call.answer(turn, response)
+    call.respond(turn, response)
 
 
 def _name_leaders(broker: BrokerContext, call: Call, response: ProduceResponse) -> None:

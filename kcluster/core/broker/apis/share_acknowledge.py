@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker.shares import acknowledging
-from kcluster.core.broker.shares.responses import PartitionAnswers
+from kcluster.core.broker.shares.responses import PartitionResponses
 from kcluster.core.broker.shares.sessions import CLOSES, OPENS
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.share_acknowledge import (
@@ -40,18 +40,20 @@ def handle(
         return ShareAcknowledgeResponse(error_code=error.code, error_message=error.message)
 
     def respond(later: Turn, results: acknowledging.Results) -> None:
-        answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.state, broker.peers)
+        responses: PartitionResponses[PartitionData] = PartitionResponses(
+            broker.state, broker.peers
+        )
         for part, error in results.items():
             data = PartitionData(partition_index=part[1])
             if error is not None:
                 data.error_code, data.error_message = error.code, error.message
-            data.current_leader = answers.add(part, data, data.error_code)
+            data.current_leader = responses.add(part, data, data.error_code)
         response = ShareAcknowledgeResponse(
             acquisition_lock_timeout_ms=shares.settings_of(session.group_id).lock_duration_ms,
-            responses=[ShareAcknowledgeTopicResponse(*each) for each in answers.topics.items()],
-            node_endpoints=answers.endpoints(call.connection),
+            responses=[ShareAcknowledgeTopicResponse(*each) for each in responses.topics.items()],
+            node_endpoints=responses.endpoints(call.connection),
         )
-        call.answer(later, response)
+        call.respond(later, response)
 
     if session.fetch is not None:
         session.fetch.hurry(call.connection)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.shares import acknowledging
 from kcluster.core.broker.shares.fetching import DelayedShareFetch, ShareFetchResult
-from kcluster.core.broker.shares.responses import PartitionAnswers
+from kcluster.core.broker.shares.responses import PartitionResponses
 from kcluster.core.broker.shares.selection import Wanted
 from kcluster.core.broker.shares.sessions import CLOSES, OPENS, Session
 from kcluster.errors import ApiError, ErrorCode
@@ -48,18 +48,18 @@ def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: 
         refusal = ShareFetchResponse(error_code=error.code, error_message=error.message)
         # Clients ask for a session again at once. So that answer waits, as in Kafka.
         is_full = error.code == ErrorCode.SHARE_SESSION_LIMIT_REACHED
-        broker.delayed_answers.add(
+        broker.delayed_responses.add(
             turn,
             request.max_wait_ms,
             lambda: not is_full,
-            lambda later: call.answer(later, refusal),
+            lambda later: call.respond(later, refusal),
         )
         return
     for topic in request.forgotten_topics_data:
         shares.forget(session, [(topic.topic_id, index) for index in topic.partitions])
 
     def respond(later: Turn, outcome: ShareFetchResult) -> None:
-        call.answer(later, _response(broker, call, session, outcome, is_full=epoch == OPENS))
+        call.respond(later, _response(broker, call, session, outcome, is_full=epoch == OPENS))
 
     may_read = broker.may_read(call, turn)
     size = call.fetch_bytes(request.max_bytes, broker.state.settings)
@@ -93,7 +93,7 @@ def _response(
 ) -> ShareFetchResponse:
     """Only the first response of a session has the partitions for which there is nothing to say."""
     deliveries, errors, acknowledged = outcome
-    answers: PartitionAnswers[PartitionData] = PartitionAnswers(broker.state, broker.peers)
+    responses: PartitionResponses[PartitionData] = PartitionResponses(broker.state, broker.peers)
     for part in {**deliveries, **errors, **acknowledged, **(session.partitions if is_full else {})}:
         data = PartitionData(partition_index=part[1], records=b"")
         error, refusal = errors.get(part), acknowledged.get(part)
@@ -106,9 +106,11 @@ def _response(
             delivery = deliveries[part]
             data.records, data.acquired_records = delivery.spans, delivery.acquired
             broker.traffic.read(broker.state.image.topic_names[part[0]], delivery.size)
-        data.current_leader = answers.add(part, data, data.error_code, data.acknowledge_error_code)
+        data.current_leader = responses.add(
+            part, data, data.error_code, data.acknowledge_error_code
+        )
     return ShareFetchResponse(
         acquisition_lock_timeout_ms=broker.shares.settings_of(session.group_id).lock_duration_ms,
-        responses=[ShareFetchableTopicResponse(*each) for each in answers.topics.items()],
-        node_endpoints=answers.endpoints(call.connection),
+        responses=[ShareFetchableTopicResponse(*each) for each in responses.topics.items()],
+        node_endpoints=responses.endpoints(call.connection),
     )

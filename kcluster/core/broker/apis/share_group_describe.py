@@ -21,7 +21,7 @@ from kcluster.wire.messages.share_group_describe import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.groups import Answer
+    from kcluster.core.broker.groups import Respond
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.share.group import ShareGroup
@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 def handle(
     broker: BrokerContext, call: Call, request: ShareGroupDescribeRequest, turn: Turn
 ) -> None:
-    def describe(later: Turn, shard: GroupShard, id: str, answer: Answer[DescribedGroup]) -> None:
+    def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None
         if group is None:
             what = "is not a share group" if shard.exists(id) else "not found"
-            answer(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
+            reply(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
             return
         described = _describe(group, broker.state.image)
         described.authorized_operations = permitted_operations.group_operations(
@@ -45,12 +45,12 @@ def handle(
         )
 
         def committed(when: Turn, error: ErrorCode) -> None:
-            answer(when, _refusal(id, error) if error else described)
+            reply(when, _refusal(id, error) if error else described)
 
         shard.when_committed(later, group.written_end, committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
-        call.answer(later, ShareGroupDescribeResponse(groups=described))
+        call.respond(later, ShareGroupDescribeResponse(groups=described))
 
     broker.groups.serve_each(turn, request.group_ids, describe, _refusal, respond, needs_id=True)
 

@@ -27,13 +27,13 @@ def handle(
     broker: BrokerContext, call: Call, request: ShareGroupHeartbeatRequest, turn: Turn
 ) -> None:
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
-        call.answer(later, ShareGroupHeartbeatResponse(error_code=error, error_message=message))
+        call.respond(later, ShareGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def beat(later: Turn, shard: GroupShard) -> None:
         client_id = call.header.client_id or ""
         try:
             members.heartbeat(
-                shard.share_table(), request, client_id, call.client_host, later, call.answer
+                shard.share_table(), request, client_id, call.client_host, later, call.respond
             )
         except ApiError as error:
             refuse(later, error.code, error.message)

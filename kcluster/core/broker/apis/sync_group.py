@@ -27,14 +27,14 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
     version = call.header.api_version
 
     def refuse(later: Turn, error: ErrorCode) -> None:
-        call.answer(later, SyncGroupResponse(error_code=error))
+        call.respond(later, SyncGroupResponse(error_code=error))
 
     def sync(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
         if group is not None:
-            classic.sync(shard, group, request, later, call.answer)
+            classic.sync(shard, group, request, later, call.respond)
         else:
-            rebalance.sync(shard, request, later, call.answer)
+            rebalance.sync(shard, request, later, call.respond)
 
     if not request.group_id:
         refuse(turn, ErrorCode.INVALID_GROUP_ID)

@@ -78,7 +78,7 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
         for part in waiting:
             part.error_code = error
-        call.answer(later, response)
+        call.respond(later, response)
 
     def verified(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
         if errors:

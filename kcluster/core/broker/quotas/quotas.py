@@ -95,11 +95,11 @@ class Metered:
         call.spent_ns += self.stopwatch() - call.begun_ns
         call.begun_ns = 0
         if call.parts is not None:
-            # `answer` has already counted the time up to then. The time since then, mostly for
+            # `response` has already counted the time up to then. The time since then, mostly for
             # encoding the response, counts towards the client's next request.
             self.request.add(call.spent_ns * PERCENT_PER_NS, now_ms)
 
-    def answer(self, call: MeteredCall, response: Message, now_ms: int) -> Message:
+    def throttle(self, call: MeteredCall, response: Message, now_ms: int) -> Message:
         """The response to send instead of `response`. It has the throttle time, and may lack the
         records of a Fetch. Sets `call.mute_ms` when the client is throttled."""
         key = call.header.api_key
@@ -125,7 +125,7 @@ class Metered:
             response = msgspec.structs.replace(response, throttle_time_ms=throttle_ms)
         return response
 
-    def unanswered(self, call: MeteredCall, now_ms: int) -> None:
+    def ended_without_response(self, call: MeteredCall, now_ms: int) -> None:
         """A Produce request with acks=0 is done. It has no response that could contain the throttle
         time, so its connection is only not read for that time."""
         call.mute_ms = self._produced(call, now_ms)

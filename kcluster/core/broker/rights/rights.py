@@ -94,7 +94,7 @@ class Authorization:
             # The handler divides the list into pages, so it must not have hidden topics.
             request = msgspec.structs.replace(request, topics=self._visible(client))
             if not request.topics:
-                call.answer(turn, DescribeTopicPartitionsResponse(topics=[]))
+                call.respond(turn, DescribeTopicPartitionsResponse(topics=[]))
                 return None
         asked = [need for need in needs.asked if _is_needed(need, request, header.api_version)]
         for need in asked:
@@ -102,10 +102,10 @@ class Authorization:
                 name = getattr(request, need.field, "")
                 if not client.has(need, name):
                     client.report(self._refusals, need, name, turn)
-                    answer = refusal(
+                    result = refusal(
                         header.api_key, request, need.error, need.message, header.api_version
                     )
-                    _answer(call, request, answer, turn)
+                    _respond(call, request, result, turn)
                     return None
         rest, refused = request, DeniedParts()
         for need in asked:
@@ -117,14 +117,14 @@ class Authorization:
                 refused.add(request, need, denied, rest, header.api_version)
                 for thing in things_in(denied, need.field)[:REPORTED_MAX]:
                     client.report(self._refusals, need, client.name_of(thing) or "", turn)
-        if refused.answers:
+        if refused.responses:
             if refused.is_everything and not needs.is_always_handled:
-                _answer(call, request, refused.joined(), turn)
+                _respond(call, request, refused.joined(), turn)
                 return None
             call.body = memoryview(encode(rest, header.api_version))
         response = header.api.response
         if (
-            refused.answers
+            refused.responses
             or needs.shown
             or _operation_fields(response)
             or response is CreateTopicsResponse
@@ -171,7 +171,7 @@ class DeniedParts:
     """The answers for those things in a request that the handler does not get."""
 
     def __init__(self) -> None:
-        self.answers: list[tuple[Need, Any]] = []
+        self.responses: list[tuple[Need, Any]] = []
         """Each with the right that is missing."""
         self.is_everything = False
         self._places: dict[str | bytes, int] = {}
@@ -183,29 +183,29 @@ class DeniedParts:
         one with the others."""
         self._places = self._places or places_in(request)
         api_key = request.KEY
-        answer: Any = refusal(api_key, denied, need.error, need.message, version)
+        response: Any = refusal(api_key, denied, need.error, need.message, version)
         if need.is_joint:
-            join(answer, refusal(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED))
-        elif hasattr(answer, "error_code"):
-            answer.error_code = ErrorCode.NONE
-        self.answers.append((need, answer))
+            join(response, refusal(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED))
+        elif hasattr(response, "error_code"):
+            response.error_code = ErrorCode.NONE
+        self.responses.append((need, response))
         self.is_everything = need.is_joint or not getattr(rest, need.field.partition(".")[0])
 
     def joined(self, response: Message | None = None) -> Message:
         """All answers, or the response to the rest of the request together with them. If that has
         failed as a whole, it stays as it is."""
-        answers = self.answers
+        responses = self.responses
         if getattr(response, "error_code", 0):
-            answers = []
+            responses = []
         if response is None:
-            (_, response), *answers = answers
-        for need, answer in answers:
+            (_, response), *responses = responses
+        for need, result in responses:
             name, _, inner = need.field.partition(".")
             if inner:
-                _join_within(response, answer, name, inner)
+                _join_within(response, result, name, inner)
             else:
-                join(response, answer)
-        return arrange(response, self._places) if answers else response
+                join(response, result)
+        return arrange(response, self._places) if responses else response
 
 
 class Restriction:
@@ -285,9 +285,9 @@ class Restriction:
             setattr(thing, field, self._client.operations(_OPERATIONS[field], name))
 
 
-def _join_within(response: Message, answer: Message, name: str, inner: str) -> None:
+def _join_within(response: Message, result: Message, name: str, inner: str) -> None:
     """Add what was refused within each thing of a list, such as topics of a group."""
-    refused = {name_of(thing): getattr(thing, inner) for thing in getattr(answer, name)}
+    refused = {name_of(thing): getattr(thing, inner) for thing in getattr(result, name)}
     things = []
     for thing in getattr(response, name):
         more = refused.get(name_of(thing))
@@ -298,12 +298,12 @@ def _join_within(response: Message, answer: Message, name: str, inner: str) -> N
     setattr(response, name, things)
 
 
-def _answer(call: Call, request: Message, response: Message, turn: Turn) -> None:
+def _respond(call: Call, request: Message, response: Message, turn: Turn) -> None:
     if isinstance(request, ProduceRequest) and not request.acks:
         # The client expects no response. The end of the connection tells it that there is an error.
         call.close(turn)
     else:
-        call.answer(turn, response)
+        call.respond(turn, response)
 
 
 def _is_needed(need: Need, request: Message, version: int) -> bool:

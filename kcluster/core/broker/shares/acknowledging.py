@@ -11,7 +11,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.core.broker.shares.partition import Run
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.errors import ApiError, ErrorCode
@@ -55,16 +55,16 @@ def acknowledge(
 ) -> None:
     """Apply acknowledgements, and call `done` when all have a result. `renews`: the request says
     that it renews locks."""
-    combined: CombinedAnswer[ApiError | None] = CombinedAnswer(
+    combined: CombinedResponse[ApiError | None] = CombinedResponse(
         turn, len(batches), lambda later, got: done(later, dict(zip(batches, got, strict=True)))
     )
 
-    def apply(part: Part, answer: Callable[[Turn, ApiError | None], None]) -> None:
+    def apply(part: Part, respond: Callable[[Turn, ApiError | None], None]) -> None:
         runs = _runs(batches[part], renews=renews)
         shares.led(part, may_read)
         partition = shares.find(session.group_id, part)
         if not runs:
-            answer(turn, None)
+            respond(turn, None)
         elif partition is None:
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
         elif not partition.settings.may_renew and AcknowledgeType.RENEW in (r.kind for r in runs):
@@ -75,15 +75,15 @@ def acknowledge(
                 session,
                 runs,
                 turn,
-                lambda later, code: answer(later, ApiError(code) if code else None),
+                lambda later, code: respond(later, ApiError(code) if code else None),
             )
 
     for index, part in enumerate(batches):
-        answer = combined.part(index)
+        respond = combined.part(index)
         try:
-            apply(part, answer)
+            apply(part, respond)
         except ApiError as error:
-            answer(turn, error)
+            respond(turn, error)
 
 
 def _runs(batches: Sequence[AcknowledgementBatch], *, renews: bool) -> list[Run]:

@@ -164,7 +164,7 @@ class SharePartition:
             self._stop(lock)
         self._snapshot = self.flight = None
         self._changed = self._confirmed = 0
-        self._answer_commits(turn, next(self._context.moments), error)
+        self._respond_to_commits(turn, next(self._context.moments), error)
         self._wake()
 
     def _wake(self) -> None:
@@ -357,7 +357,7 @@ class SharePartition:
         moment = next(self._context.moments)
         command = self._command()
         self._context.states.ask(
-            turn, command, lambda later, result: self._answered(later, moment, result)
+            turn, command, lambda later, result: self._responded(later, moment, result)
         )
 
     def _command(self) -> Command:
@@ -379,7 +379,7 @@ class SharePartition:
         )
         return Write(self.key, self._snapshot)
 
-    def _answered(self, turn: Turn, moment: int, result: Result) -> None:
+    def _responded(self, turn: Turn, moment: int, result: Result) -> None:
         self._is_asking = False
         if self.is_closed:
             return
@@ -390,7 +390,7 @@ class SharePartition:
             if result.snapshot is not None:
                 self._load(result.snapshot)
             self._confirmed, self._confirmed_ms = moment, turn.now_ms
-            self._answer_commits(turn, moment, ErrorCode.NONE)
+            self._respond_to_commits(turn, moment, ErrorCode.NONE)
         elif error == ErrorCode.FENCED_LEADER_EPOCH:
             self.close(turn)
         elif error in (ErrorCode.FENCED_STATE_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND):
@@ -406,7 +406,7 @@ class SharePartition:
             self._end_if_unused()
         self._wake()
 
-    def _answer_commits(self, turn: Turn, before: int, error: ErrorCode) -> None:
+    def _respond_to_commits(self, turn: Turn, before: int, error: ErrorCode) -> None:
         ended = [commit for moment, commit in self._commits if moment < before]
         del self._commits[: len(ended)]
         for commit in ended:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class PartitionAnswers(Generic[T]):
+class PartitionResponses(Generic[T]):
     def __init__(self, state: BrokerState, peers: Peers) -> None:
         self._state = state
         self._peers = peers
@@ -25,12 +25,12 @@ class PartitionAnswers(Generic[T]):
         """The answers by topic id."""
         self._leaders: set[int] = set()
 
-    def add(self, part: Part, answer: T, *errors: int) -> LeaderIdAndEpoch:
+    def add(self, part: Part, response: T, *errors: int) -> LeaderIdAndEpoch:
         """Add the answer for a partition. Returns its leader if one of the answer's `errors` says
         that it has moved, and this broker knows where (KIP-951); otherwise both fields are -1."""
         state = self._state
         topic_id, index = part
-        self.topics.setdefault(topic_id, []).append(answer)
+        self.topics.setdefault(topic_id, []).append(response)
         if not leadership.MOVED.isdisjoint(errors):
             name = state.image.topic_names.get(topic_id, "")
             leader, epoch = leadership.current(state, self._peers, name, index)

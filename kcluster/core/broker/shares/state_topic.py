@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.config import TOPIC_SETTINGS
 from kcluster.core.broker import leadership
-from kcluster.core.broker.combined_answer import CombinedAnswer
+from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import Deadlines, Later
@@ -109,7 +109,7 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
     ) -> None:
         """Like `ask`, for several commands. `done` gets their results in the same order."""
-        combined = CombinedAnswer(turn, len(commands), done)
+        combined = CombinedResponse(turn, len(commands), done)
         for index, command in enumerate(commands):
             self.ask(turn, command, combined.part(index))
 
@@ -120,7 +120,7 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
             self._send(turn, place, commands)
 
     def _send(self, turn: Turn, place: int | None, queued: Queued) -> None:
-        def answered(later: Turn, payload: memoryview | None) -> None:
+        def responded(later: Turn, payload: memoryview | None) -> None:
             results = [Result(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
             if payload is not None:
                 results = share_commands.decode_results(payload)
@@ -130,10 +130,10 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         if place is not None:
             leader, _ = leadership.current(self._state, self._peers, self.name, place)
         if leader == NO_LEADER:
-            answered(turn, None)
+            responded(turn, None)
         else:
             payload = share_commands.encode([command for command, _ in queued])
-            self._bus_requests.send_commands(turn, leader, payload, answered)
+            self._bus_requests.send_commands(turn, leader, payload, responded)
 
     def _deliver(
         self, turn: Turn, place: int | None, takers: list[OnResult], results: list[Result]

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 Decide = Callable[["DecisionContext", Any, int], Message]
 
 
-def answer(context: DecisionContext, api_key: int, api_version: int, body: Buffer) -> bytes:
+def decide_request(context: DecisionContext, api_key: int, api_version: int, body: Buffer) -> bytes:
     """The encoded response to a forwarded request. Raises ApiError when the request cannot be
     decoded or handled; the broker that forwarded it then answers with that error."""
     api = APIS.get(api_key)

@@ -51,8 +51,8 @@ from kcluster.wire.messages.join_group import JoinGroupResponse
 from kcluster.wire.messages.sync_group import SyncGroupResponse
 
 R = TypeVar("R")
-AnswerJoin = Callable[[Turn, JoinGroupResponse], None]
-AnswerSync = Callable[[Turn, SyncGroupResponse], None]
+RespondToJoin = Callable[[Turn, JoinGroupResponse], None]
+RespondToSync = Callable[[Turn, SyncGroupResponse], None]
 Protocols = tuple[tuple[str, bytes], ...]
 """(name, metadata) in the order of the member's preference."""
 
@@ -113,9 +113,9 @@ class ClassicMember(Waiter):
     rebalance_timeout_ms: int
     protocols: Protocols
     assignment: bytes = b""
-    join: AnswerJoin | None = None
+    join: RespondToJoin | None = None
     """Answers its JoinGroup request, which waits for the end of the rebalance."""
-    sync: AnswerSync | None = None
+    sync: RespondToSync | None = None
     """Answers its SyncGroup request, which waits for the leader's assignment."""
     heartbeat_at_ms: int = 0
     """When its last heartbeat arrived; 0 before the first."""
@@ -162,14 +162,14 @@ def add_repetition(
     """A function that answers the waiting request and its repetition, in this order."""
     assert not is_repeated_too_often(asked)
     if isinstance(asked, RepeatedRequest):
-        return RepeatedRequest([*asked.answers, more])
+        return RepeatedRequest([*asked.responders, more])
     return RepeatedRequest([more] if asked is None else [asked, more])
 
 
 def is_repeated_too_often(asked: object) -> bool:
     """Whether a request was repeated `REPEATED_MAX` times. The caller then has to answer it before
     it adds another one."""
-    return isinstance(asked, RepeatedRequest) and len(asked.answers) >= REPEATED_MAX
+    return isinstance(asked, RepeatedRequest) and len(asked.responders) >= REPEATED_MAX
 
 
 class RepeatedRequest(Generic[R]):
@@ -178,14 +178,14 @@ class RepeatedRequest(Generic[R]):
     KafkaJS sends JoinGroup once for each broker that it fetches from, all on one connection. Kafka
     handles the requests of a connection one by one, so each of them gets the same answer."""
 
-    __slots__ = ("answers",)
+    __slots__ = ("responders",)
 
-    def __init__(self, answers: list[Callable[[Turn, R], None]]) -> None:
-        self.answers = answers
+    def __init__(self, responders: list[Callable[[Turn, R], None]]) -> None:
+        self.responders = responders
 
     def __call__(self, turn: Turn, response: R) -> None:
-        for answer in self.answers:
-            answer(turn, response)
+        for respond in self.responders:
+            respond(turn, response)
 
 
 class PendingMember(Waiter):

@@ -22,11 +22,11 @@ from kcluster.core.coordinators.groups import rebalance, records, tracing
 from kcluster.core.coordinators.groups.consumer import classic, conversion
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
-    AnswerJoin,
     ClassicMember,
     Group,
     GroupState,
     PendingMember,
+    RespondToJoin,
     Terms,
     add_repetition,
     is_repeated_too_often,
@@ -56,10 +56,10 @@ def join(
     client_id: str,
     client_host: str,
     turn: Turn,
-    answer: AnswerJoin,
+    respond: RespondToJoin,
     sees: Sees = None,
 ) -> None:
-    """Handle a JoinGroup request. `answer` is called now, or when the rebalance is over. Raises
+    """Handle a JoinGroup request. `respond` is called now, or when the rebalance is over. Raises
     ApiError when the request is refused."""
     settings = shard.settings
     session_ms = request.session_timeout_ms
@@ -76,7 +76,7 @@ def join(
         if not consumer_group.is_empty:
             requires_id = version >= REQUIRES_ID_VERSION
             classic.join(
-                shard, consumer_group, request, terms, turn, answer, sees, requires_id=requires_id
+                shard, consumer_group, request, terms, turn, respond, sees, requires_id=requires_id
             )
             return
         conversion.become_classic(shard, consumer_group, turn)
@@ -86,7 +86,7 @@ def join(
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
         group = shard.group(request.group_id)
     try:
-        _join(shard, group, request, version, terms, turn, answer)
+        _join(shard, group, request, version, terms, turn, respond)
     finally:
         shard.forget_if_unused(group)
 
@@ -98,7 +98,7 @@ def _join(
     version: int,
     terms: Terms,
     turn: Turn,
-    answer: AnswerJoin,
+    respond: RespondToJoin,
 ) -> None:
     if not group.supports(request.protocol_type, terms.protocols):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
@@ -106,12 +106,12 @@ def _join(
     member_id = request.member_id
     _check_room(shard, group, request, turn)
     if member_id and member_id not in group.pending:
-        _join_again(shard, group, request, terms, turn, answer)
+        _join_again(shard, group, request, terms, turn, respond)
         return
     if instance_id is not None and instance_id in group.static:
         if member_id:
             raise ApiError(ErrorCode.FENCED_INSTANCE_ID)
-        _replace_static(shard, group, request, version, terms, turn, answer)
+        _replace_static(shard, group, request, version, terms, turn, respond)
         return
     pending = group.pending.get(member_id)
     if pending is None and len(group.members) + len(group.pending) >= LIMITS.group_members:
@@ -124,10 +124,10 @@ def _join(
         if instance_id is None and version >= REQUIRES_ID_VERSION:
             waiting = group.pending[member_id] = PendingMember(shard, group, member_id)
             shard.deadlines.add(turn, request.session_timeout_ms, waiting)
-            answer(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
+            respond(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
             return
     member = ClassicMember(shard, group, member_id, instance_id, *terms)
-    member.join = answer
+    member.join = respond
     member.is_new = True
     group.protocol_type = request.protocol_type
     group.add(member)
@@ -172,7 +172,7 @@ def _join_again(
     request: JoinGroupRequest,
     terms: Terms,
     turn: Turn,
-    answer: AnswerJoin,
+    respond: RespondToJoin,
 ) -> None:
     """Handle JoinGroup of an existing member."""
     member = group.find(request.member_id, request.group_instance_id)
@@ -180,9 +180,9 @@ def _join_again(
     match group.state:
         case GroupState.COMPLETING_REBALANCE if is_same:
             # The first answer may have been lost.
-            answer(turn, rebalance.joined(group, member))
+            respond(turn, rebalance.joined(group, member))
         case GroupState.STABLE if is_same and member.id != group.leader:
-            answer(turn, rebalance.joined(group, member))
+            respond(turn, rebalance.joined(group, member))
         case GroupState.STABLE | GroupState.COMPLETING_REBALANCE | GroupState.PREPARING_REBALANCE:
             # A leader that joins again wants to change the assignment.
             terms = terms._replace(client_id=member.client_id, client_host=member.client_host)
@@ -190,7 +190,7 @@ def _join_again(
             group.change_terms(member, terms)
             if is_repeated_too_often(member.join):
                 rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-            member.join = add_repetition(member.join, answer)
+            member.join = add_repetition(member.join, respond)
             rebalance.rebalance_or_join(shard, group, turn, f"{member.id} joined again")
         case _:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
@@ -203,7 +203,7 @@ def _replace_static(
     version: int,
     terms: Terms,
     turn: Turn,
-    answer: AnswerJoin,
+    respond: RespondToJoin,
 ) -> None:
     """A static member has restarted, and does not know its member id any more. It gets a new one,
     and clients that use the old id are fenced. In a stable group it keeps its partitions, without a
@@ -214,7 +214,7 @@ def _replace_static(
     new_id = _new_member_id(shard, instance_id)
     member = group.replace_static(instance_id, new_id)
     rebalance.refuse_join(member, turn, ErrorCode.FENCED_INSTANCE_ID)
-    rebalance.answer_sync(member, turn, ErrorCode.FENCED_INSTANCE_ID)
+    rebalance.respond_to_sync(member, turn, ErrorCode.FENCED_INSTANCE_ID)
     # Its session timeout applies from now on, not the longer limit for new members.
     member.is_new = False
     before = member.terms
@@ -223,13 +223,13 @@ def _replace_static(
     rebalance.renew_session(shard, member, turn)
     # If a rebalance begins or another client takes its place before the write is committed, that
     # answers this request.
-    member.join = answer
+    member.join = respond
     if not group.is_stable or group.choose_protocol() != group.protocol:
         rebalance.rebalance_or_join(shard, group, turn, f"static member {instance_id} came back")
         return
 
     def done(later: Turn, error: ErrorCode) -> None:
-        if member.join is not answer or not group.is_stable:
+        if member.join is not respond or not group.is_stable:
             return
         if error:
             rebalance.refuse_join(member, later, error)
@@ -245,7 +245,7 @@ def _replace_static(
             # Name its former id as the leader, so that the member does not make an assignment.
             response.leader = old_leader or ""
             response.members = []
-        answer(later, response)
+        respond(later, response)
 
     assignments = {each.id: each.assignment for each in group.members.values()}
     try:

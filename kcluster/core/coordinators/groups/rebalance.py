@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import records, tracing
 from kcluster.core.coordinators.groups.group import (
-    AnswerSync,
     ClassicMember,
     Group,
     GroupState,
     PendingMember,
+    RespondToSync,
     add_repetition,
     is_repeated_too_often,
     join_error,
@@ -139,7 +139,7 @@ def abandon(
     for member in group.members.values():
         shard.deadlines.remove(member)
         refuse_join(member, turn, error)
-        answer_sync(member, turn, error)
+        respond_to_sync(member, turn, error)
     group.enter(GroupState.DEAD, turn.wall_ms)
 
 
@@ -166,9 +166,9 @@ def joined(group: Group, member: ClassicMember) -> JoinGroupResponse:
 
 
 def refuse_join(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
-    answer, member.join = member.join, None
-    if answer is not None:
-        answer(turn, join_error(error, member.id))
+    respond, member.join = member.join, None
+    if respond is not None:
+        respond(turn, join_error(error, member.id))
 
 
 # --- the join phase -----------------------------------------------------------------------
@@ -187,7 +187,7 @@ def _rebalance(shard: GroupTable, group: Group, turn: Turn, cause: str) -> None:
         return
     for member in group.waiting_syncs():
         member.assignment = b""
-        answer_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
+        respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     group.not_synced.clear()
     was_empty = group.is_empty
     group.enter(GroupState.PREPARING_REBALANCE, turn.wall_ms)
@@ -245,12 +245,12 @@ def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
     if late or group.is_empty:
         _write_members(shard, group, turn)
     for member in group.members.values():
-        answer, member.join = member.join, None
+        respond, member.join = member.join, None
         member.assignment = b""
         group.not_synced.add(member.id)
         renew_session(shard, member, turn)
-        if answer is not None:
-            answer(turn, joined(group, member))
+        if respond is not None:
+            respond(turn, joined(group, member))
     if group.members:
         _arm(shard, group, turn, group.rebalance_timeout_ms, SyncDue(shard, group))
 
@@ -283,8 +283,8 @@ def _write_members(shard: GroupTable, group: Group, turn: Turn) -> None:
 # --- sync ---------------------------------------------------------------------------------
 
 
-def sync(shard: GroupTable, request: SyncGroupRequest, turn: Turn, answer: AnswerSync) -> None:
-    """Handle a SyncGroup request. `answer` is called now, or when the assignment is committed.
+def sync(shard: GroupTable, request: SyncGroupRequest, turn: Turn, respond: RespondToSync) -> None:
+    """Handle a SyncGroup request. `respond` is called now, or when the assignment is committed.
     Raises ApiError when the request is refused."""
     group = shard.find(request.group_id)
     if group is None:
@@ -302,14 +302,14 @@ def sync(shard: GroupTable, request: SyncGroupRequest, turn: Turn, answer: Answe
         case GroupState.COMPLETING_REBALANCE:
             group.not_synced.discard(member.id)
             if is_repeated_too_often(member.sync):
-                answer_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-            member.sync = add_repetition(member.sync, answer)
+                respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
+            member.sync = add_repetition(member.sync, respond)
             if member.id == group.leader and group.assigned != group.generation:
                 _assign(shard, group, request, turn)
         case GroupState.STABLE:
             group.not_synced.discard(member.id)
             renew_session(shard, member, turn)
-            answer(turn, _synced(group, member))
+            respond(turn, _synced(group, member))
         case _:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
 
@@ -332,7 +332,7 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
         if error:
             for member in group.members.values():
                 member.assignment = b""
-                answer_sync(member, later, error)
+                respond_to_sync(member, later, error)
             _rebalance(shard, group, later, f"the assignment was not committed: {error.name}")
             return
         for member in group.members.values():
@@ -344,7 +344,7 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
         for member in group.members.values():
             if member.sync is not None:
                 renew_session(shard, member, later)
-                answer_sync(member, later, ErrorCode.NONE)
+                respond_to_sync(member, later, ErrorCode.NONE)
 
     try:
         shard.append(turn, [records.group_record(group, assignments, turn.wall_ms)], done)
@@ -360,10 +360,10 @@ def _synced(group: Group, member: ClassicMember) -> SyncGroupResponse:
     )
 
 
-def answer_sync(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
-    answer, member.sync = member.sync, None
-    if answer is not None:
-        answer(
+def respond_to_sync(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
+    respond, member.sync = member.sync, None
+    if respond is not None:
+        respond(
             turn, SyncGroupResponse(error_code=error) if error else _synced(member.group, member)
         )
 
@@ -435,5 +435,5 @@ def remove(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn, c
 def _take_out(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn) -> None:
     shard.deadlines.remove(member)
     refuse_join(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
-    answer_sync(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
+    respond_to_sync(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
     group.remove(member)

@@ -127,7 +127,7 @@ class Markers:
                 turn,
                 leader,
                 self._request(decided.transaction, partitions),
-                lambda later, response, sent=partitions: self._answered(  # type: ignore[misc]
+                lambda later, response, sent=partitions: self._responded(  # type: ignore[misc]
                     later, decided, sent, response
                 ),
             )
@@ -148,7 +148,7 @@ class Markers:
         )
         return WriteTxnMarkersRequest(markers=[marker])
 
-    def _answered(
+    def _responded(
         self,
         turn: Turn,
         decided: Decided,

@@ -160,7 +160,7 @@ class TransactionShard(Shard):
         id: str,
         expected: Producer | None,
         timeout_ms: int,
-        answer: OnProducer,
+        respond: OnProducer,
         new_id: int | None = None,
     ) -> None:
         """Give a producer its id and epoch (InitProducerId). Raises ApiError."""
@@ -182,9 +182,9 @@ class TransactionShard(Shard):
             self._ask_for_id(
                 turn,
                 lambda later, shard, given: shard.initialize(
-                    later, id, expected, timeout_ms, answer, given
+                    later, id, expected, timeout_ms, respond, given
                 ),
-                answer,
+                respond,
             )
             return
         # A transaction is aborted first, so the client has to repeat its request.
@@ -193,7 +193,7 @@ class TransactionShard(Shard):
             turn,
             id,
             new,
-            lambda later, error: answer(later, error or result, new.producer),
+            lambda later, error: respond(later, error or result, new.producer),
         )
         if new.state is State.PREPARE_ABORT and expected is None:
             turn.trace(traces.ProducerFenced(id))
@@ -202,12 +202,12 @@ class TransactionShard(Shard):
         self,
         turn: Turn,
         again: Callable[[Turn, TransactionShard, int], None],
-        answer: OnProducer,
+        respond: OnProducer,
     ) -> None:
         """Repeat the request when there is a new producer id. By then the state may be another."""
 
         def refuse(later: Turn, error: ErrorCode) -> None:
-            answer(later, error, None)
+            respond(later, error, None)
 
         def given(later: Turn, error: ErrorCode, new_id: int) -> None:
             if error:
@@ -272,7 +272,7 @@ class TransactionShard(Shard):
         turn: Turn,
         id: str,
         producer: Producer,
-        answer: OnProducer,
+        respond: OnProducer,
         *,
         commits: bool,
         new_id: int = -1,
@@ -282,9 +282,9 @@ class TransactionShard(Shard):
             self._ask_for_id(
                 turn,
                 lambda later, shard, given: shard.end_2(
-                    later, id, producer, answer, commits=commits, new_id=given
+                    later, id, producer, respond, commits=commits, new_id=given
                 ),
-                answer,
+                respond,
             )
             return
         old = self._settled(id, producer)
@@ -292,7 +292,7 @@ class TransactionShard(Shard):
         known = new or old
         assert known is not None
         self._write(
-            turn, id, new, lambda later, error: answer(later, error, known.successor), is_end=True
+            turn, id, new, lambda later, error: respond(later, error, known.successor), is_end=True
         )
 
     def when_idle(self, id: str, tell: Callable[[Turn], None]) -> None:

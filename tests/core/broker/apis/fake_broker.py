@@ -55,7 +55,7 @@ def led(partition: int, leader: int, **changes: Any) -> r.PartitionChanged:
 
 
 @dataclass
-class DelayedAnswer:
+class DelayedResponse:
     timeout_ms: int
     condition: Callable[[], bool]
     then: Callable[[Turn], None]
@@ -66,7 +66,7 @@ class FakeBroker:
     image: ClusterImage = field(default_factory=image)
     settings: Settings = field(default_factory=Settings)
     dead: set[int] = field(default_factory=set)
-    held: list[DelayedAnswer] = field(default_factory=list)
+    held: list[DelayedResponse] = field(default_factory=list)
     other_brokers: OtherBrokers = field(default_factory=OtherBrokers)
     forwarded: list[tuple[Any, ...]] = field(default_factory=list)
     """The arguments of `Forwards.send`."""
@@ -77,7 +77,7 @@ class FakeBroker:
         self.peers = SimpleNamespace(
             is_dead=self.dead.__contains__, has_dead=lambda: bool(self.dead)
         )
-        self.delayed_answers = SimpleNamespace(add=self._answer_when)
+        self.delayed_responses = SimpleNamespace(add=self._answer_when)
         self.forwards = SimpleNamespace(send=lambda *args: self.forwarded.append(args))
 
     def _answer_when(
@@ -90,7 +90,7 @@ class FakeBroker:
         if condition():
             then(turn)
         else:
-            self.held.append(DelayedAnswer(timeout_ms, condition, then))
+            self.held.append(DelayedResponse(timeout_ms, condition, then))
 
 
 class FakeCall:
@@ -99,10 +99,10 @@ class FakeCall:
         self.connection = Connection(-1, ON_THE_BUS)
         self.answers: list[Any] = []
 
-    def answer(self, turn: Turn, response: Any) -> None:
+    def respond(self, turn: Turn, response: Any) -> None:
         self.answers.append(response)
 
-    def answer_parts(self, turn: Turn, parts: list[Any]) -> None:
+    def respond_encoded(self, turn: Turn, parts: list[Any]) -> None:
         self.answers.append(b"".join(parts))
 
 
@@ -120,7 +120,7 @@ def ask(
     seen = decode(type(request), encode(request, version), version)
     answer = handler.handle(broker, call, seen, Turn())
     if answer is None and brokers_reply:
-        for number in list(broker.other_brokers._unanswered):
+        for number in list(broker.other_brokers._silent):
             for id in {1, 2, 3} - broker.dead:
                 broker.other_brokers.replied(id, number)
         for held in [held for held in broker.held if held.condition()]:

@@ -142,7 +142,7 @@ def test_an_answer_waits_until_each_leader_replies_or_is_replaced() -> None:
     assert held.condition()
     held.then(Turn())
     assert call.answers[0].topics[0].partitions[1].leader_id == 1
-    assert broker.other_brokers.unanswered(1) == set()
+    assert broker.other_brokers.silent(1) == set()
 
 
 def test_an_answer_is_sent_as_soon_as_the_leaders_have_replied() -> None:

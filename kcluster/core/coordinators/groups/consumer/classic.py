@@ -39,7 +39,7 @@ from kcluster.wire.messages.leave_group import MemberIdentity, MemberResponse
 from kcluster.wire.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.groups.group import AnswerJoin, AnswerSync
+    from kcluster.core.coordinators.groups.group import RespondToJoin, RespondToSync
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -50,12 +50,12 @@ def join(
     request: JoinGroupRequest,
     terms: Terms,
     turn: Turn,
-    answer: AnswerJoin,
+    respond: RespondToJoin,
     sees: Sees,
     *,
     requires_id: bool,
 ) -> None:
-    """Handle JoinGroup. `answer` is called when the change is committed. `requires_id`: a new
+    """Handle JoinGroup. `respond` is called when the change is committed. `requires_id`: a new
     member first gets an id, with which it has to join again (KIP-394). Raises ApiError."""
     member_id = request.member_id or shard.new_id()
     protocols = terms.protocols
@@ -63,7 +63,7 @@ def join(
     if not group.supports_classic(request.protocol_type, [name for name, _ in protocols]):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if requires_id and not request.member_id and request.group_instance_id is None:
-        answer(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
+        respond(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
         return
     subscription = _subscription(protocols[0][1])
     with Draft(shard, group) as draft:
@@ -95,7 +95,7 @@ def join(
                 response.generation_id = member.epoch
                 response.protocol_type = PROTOCOL_TYPE
                 response.protocol_name = protocols[0][0]
-            answer(later, response)
+            respond(later, response)
 
         draft.commit(turn, done)
     if conversion.may_downgrade(shard, group, ()):
@@ -146,9 +146,9 @@ def sync(
     group: ConsumerGroup,
     request: SyncGroupRequest,
     turn: Turn,
-    answer: AnswerSync,
+    respond: RespondToSync,
 ) -> None:
-    """Handle SyncGroup. `answer` is called when the assignment is committed. Raises ApiError."""
+    """Handle SyncGroup. `respond` is called when the assignment is committed. Raises ApiError."""
     member = _classic(group, request.member_id, request.group_instance_id)
     assert member.classic is not None
     if request.generation_id != member.epoch:
@@ -172,7 +172,7 @@ def sync(
             response.protocol_type = PROTOCOL_TYPE
             response.protocol_name = protocol
             response.assignment = assignment
-        answer(later, response)
+        respond(later, response)
 
     shard.when_committed(turn, group.written_end, done)
 
@@ -219,9 +219,9 @@ def leave(
     group: ConsumerGroup,
     identities: Sequence[MemberIdentity],
     turn: Turn,
-    answer: Callable[[Turn, ErrorCode, list[MemberResponse]], None],
+    respond: Callable[[Turn, ErrorCode, list[MemberResponse]], None],
 ) -> None:
-    """Remove members. `answer` gets the result for each of them when that is committed. Raises
+    """Remove members. `respond` gets the result for each of them when that is committed. Raises
     ApiError when none was removed."""
     leaving: dict[str, ConsumerMember] = {}
     outcomes: list[MemberResponse] = []
@@ -242,7 +242,7 @@ def leave(
             outcome.error_code = error.code
 
     def done(later: Turn, error: ErrorCode) -> None:
-        answer(later, error, outcomes)
+        respond(later, error, outcomes)
 
     if leaving:
         reason = identities[0].reason

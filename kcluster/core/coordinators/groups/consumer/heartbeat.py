@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
     from kcluster.core.turn import Turn
 
-Answer = Callable[["Turn", ConsumerGroupHeartbeatResponse], None]
+Respond = Callable[["Turn", ConsumerGroupHeartbeatResponse], None]
 
 OWN_IDS_VERSION: Final = 1
 """The first version in which members create their ids themselves (KIP-1082)."""
@@ -56,15 +56,15 @@ def heartbeat(
     client_id: str,
     client_host: str,
     turn: Turn,
-    answer: Answer,
+    respond: Respond,
     sees: Sees = None,
 ) -> None:
-    """Handle a heartbeat. `answer` is called when its content is committed. Raises ApiError."""
+    """Handle a heartbeat. `respond` is called when its content is committed. Raises ApiError."""
     check(request, version, shard.settings.consumer_assignors)
     if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
-        _leave(shard, request, turn, answer)
+        _leave(shard, request, turn, respond)
     else:
-        _stay(shard, request, client_id, client_host, turn, answer, sees)
+        _stay(shard, request, client_id, client_host, turn, respond, sees)
 
 
 def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]) -> None:
@@ -114,7 +114,7 @@ def _stay(
     client_id: str,
     client_host: str,
     turn: Turn,
-    answer: Answer,
+    respond: Respond,
     sees: Sees,
 ) -> None:
     is_joining = request.member_epoch == JOINS
@@ -153,7 +153,7 @@ def _stay(
             )
 
         def done(later: Turn, error: ErrorCode) -> None:
-            answer(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else response)
+            respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else response)
 
         draft.commit(turn, done)
 
@@ -233,7 +233,7 @@ def _or(said: str | None, known: str | None) -> str | None:
 
 
 def _leave(
-    shard: GroupTable, request: ConsumerGroupHeartbeatRequest, turn: Turn, answer: Answer
+    shard: GroupTable, request: ConsumerGroupHeartbeatRequest, turn: Turn, respond: Respond
 ) -> None:
     group = shard.find_consumer(request.group_id)
     if group is None:
@@ -243,7 +243,7 @@ def _leave(
     left = ConsumerGroupHeartbeatResponse(member_id=member.id, member_epoch=request.member_epoch)
 
     def done(later: Turn, error: ErrorCode) -> None:
-        answer(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else left)
+        respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else left)
 
     if request.member_epoch == LEAVES:
         transitions.fence(shard, group, [member], turn, "it left", done)

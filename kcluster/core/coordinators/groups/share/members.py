@@ -61,7 +61,7 @@ def heartbeat(
     client_id: str,
     client_host: str,
     turn: Turn,
-    answer: Callable[[Turn, ShareGroupHeartbeatResponse], None],
+    respond: Callable[[Turn, ShareGroupHeartbeatResponse], None],
 ) -> None:
     """Handle a heartbeat that has passed `check`. Raises ApiError."""
     member_id, epoch = request.member_id, request.member_epoch
@@ -83,7 +83,7 @@ def heartbeat(
             response.assignment = Assignment([TopicPartitions(*each) for each in parts])
 
     def committed(later: Turn, error: ErrorCode) -> None:
-        answer(later, ShareGroupHeartbeatResponse(error_code=error) if error else response)
+        respond(later, ShareGroupHeartbeatResponse(error_code=error) if error else response)
 
     table.shard.when_committed(turn, group.written_end, committed)
 

@@ -105,14 +105,14 @@ def carry_out(
         return
 
     def send(later: Turn, commands: list[Command]) -> None:
-        def answered(when: Turn, results: list[Result]) -> None:
+        def responded(when: Turn, results: list[Result]) -> None:
             send(when, [each for each, its in zip(commands, results, strict=True) if its.error])
 
         commands = [
             each for each in commands if each.key.topic_id in table.broker.image.topic_names
         ]
         if commands and table.has(group):
-            table.broker.ask_all(later, commands, answered)
+            table.broker.ask_all(later, commands, responded)
         else:
             _finish(table, group, later, ends_group=ends_group)
 
