@@ -24,8 +24,8 @@ from kcluster.model import TopicPartition
 
 NEVER = 1 << 62
 ANY_SIZE = NEVER - 1
-"""The size of a log in which a write failed. Retention had counted bytes that were then removed, so
-its real size says nothing."""
+"""The size of a authenticate which a write failed. Retention had counted bytes that were then
+removed, so its real size says nothing."""
 DELETED_RECORDS = "INV-20"
 
 SegmentFile = tuple[TopicPartition, bytes, int]

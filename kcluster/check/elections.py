@@ -1,4 +1,4 @@
-"""Checks of the controller's decisions: ISR changes, elections, and answers.
+"""Checks of the controller's decisions: ISR changes, elections, and responses.
 
 INV-2   Replicas that a reassignment adds are in sync before others are removed.
 INV-9   An ISR change is granted only for the newest leader epoch and partition epoch. Removing
@@ -9,7 +9,7 @@ INV-12  The elected leader was in the ISR or the ELR, unless all their members h
         restarts; the partition's state then says that records may be missing.
 REP-7   A leader learns of an ISR only when it is durable.
 REP-8   A broker that has asked to shut down leads no partition that another replica could lead.
-REP-10  CreateTopics is answered when all running brokers have applied it, or after 1 s.
+REP-10  CreateTopics gets a response when all running brokers have applied it, or after 1 s.
 """
 
 from __future__ import annotations

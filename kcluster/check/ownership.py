@@ -32,7 +32,7 @@ class Hold:
     since: int
     """When that reply arrived."""
     claims: list[tuple[int, int]] = field(default_factory=list)
-    """The heartbeats that claimed the partition and were accepted: (sent, answered)."""
+    """The heartbeats that claimed the partition and were accepted: (sent, responded)."""
 
 
 @dataclass(slots=True)

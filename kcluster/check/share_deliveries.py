@@ -45,14 +45,15 @@ class Session:
     locks: list[Lock] = field(default_factory=list)
     connections: dict[int, int] = field(default_factory=dict)
     """The connections to which the session may belong, each with the moment at which its opening
-    was answered, or NEVER."""
+    got a response, or NEVER."""
     disturbed: int = 0
     """The last moment at which the session may have ended."""
     opened: int = 0
-    """The moment at which the last answered opening was sent."""
+    """The moment at which the last confirmed opening was sent."""
 
     def open(self, connection: int, asked: int, moment: int) -> None:
-        """An opening has been answered. It replaces those that were answered before it was sent."""
+        """An opening has got a response. It replaces those that got a response before it was
+        sent."""
         self.connections = {id: at for id, at in self.connections.items() if at > asked}
         self.connections[connection] = moment
         self.opened = asked
@@ -107,7 +108,8 @@ class Deliveries:
     def acknowledged(
         self, session: Session, offsets: range, kind: int, asked: int, times_ms: tuple[int, int]
     ) -> None:
-        """The leader confirms it. `times_ms` says when the request was sent and answered."""
+        """The leader confirms it. `times_ms` says when the request was sent, and when its response
+        came."""
         if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
             self.state.finished(offsets, asked)
         elif kind == AcknowledgeType.RENEW:
@@ -121,8 +123,8 @@ class Deliveries:
         self, session: Session, counts: Mapping[int, int], epoch: int, asked: int, moment: int,
         now_ms: int,
     ) -> None:  # fmt: skip
-        """The leader of `epoch` answers a fetch that was sent at the moment `asked`. `counts` has
-        the delivery count of each acquired offset."""
+        """The leader of `epoch` responds to a fetch that was sent at the moment `asked`. `counts`
+        has the delivery count of each acquired offset."""
         state = self.state
         locks, lives = self._locks.setdefault(epoch, {}), state.lives_since(asked)
         state.require(bool(lives), "SHR-8", "records are delivered, but the state is deleted")

@@ -89,7 +89,7 @@ class LogTransactions:
         return []
 
     def read(self, batch: BatchSeen, aborted: Aborted, where: str, *, is_empty: bool) -> None:
-        """Check the next batch of an answer to a consumer with read_committed. `is_empty`:
+        """Check the next batch of a response to a consumer with read_committed. `is_empty`:
         compaction has removed all its records."""
         open = self.left(aborted.log_start_offset)
         require(
@@ -129,17 +129,17 @@ class LogTransactions:
 
 
 class Aborted:
-    """Decides which batches of a Fetch answer a consumer with read_committed returns, as Kafka's
+    """Decides which batches of a Fetch response a consumer with read_committed returns, as Kafka's
     CompletedFetch does."""
 
     def __init__(self, aborted: Iterable[tuple[int, int]], log_start_offset: int = 0) -> None:
-        """`aborted` is the answer's list: (producer id, first offset) of each transaction."""
+        """`aborted` is the response's list: (producer id, first offset) of each transaction."""
         self.log_start_offset = log_start_offset
         self._waiting = sorted(aborted, key=lambda each: each[1])
         self._producers: set[int] = set()
 
     def hides(self, batch: BatchSeen | BatchHeader, marker: Marker | None) -> bool:
-        """Whether the consumer skips the next batch of the answer. `marker` is what it says if it
+        """Whether the consumer skips the next batch of the response. `marker` is what it says if it
         is a control batch."""
         while self._waiting and self._waiting[0][1] <= batch.last_offset:
             self._producers.add(self._waiting.pop(0)[0])
@@ -248,7 +248,7 @@ class CoordinatedTransactions:
 
     def _follows(self, old: Held, new: Held) -> None:
         if (new.state, new.epoch) == (old.state, old.epoch) and new.state in (_CC, _CA):
-            # The coordinator stores it again before it answers a repeated EndTxn.
+            # The coordinator stores it again before it responds to a repeated EndTxn.
             return
         what = f"{new} after {old}"
         require(new.state in FOLLOWING[old.state], "TXN-2", "a decision is carried out once", what)
@@ -301,10 +301,10 @@ class Owners:
     """Which producer got which producer epoch, and when. All times are those of one clock."""
 
     _given: dict[tuple[int, int], tuple[str, int]] = field(default_factory=dict)
-    """{(producer id, epoch): (name of the producer, when it got the answer)}"""
+    """{(producer id, epoch): (name of the producer, when it got the response)}"""
 
     def given(self, producer: tuple[int, int], name: str, now: int) -> None:
-        """Check an answer to InitProducerId."""
+        """Check a response to InitProducerId."""
         owner, _ = self._given.setdefault(producer, (name, now))
         require(
             owner == name, "TXN-8", "one producer has a producer epoch",

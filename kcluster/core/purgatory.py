@@ -7,8 +7,9 @@ A broker may have hundreds of thousands of produce requests per second, and hard
 deadline. A deadline therefore costs only an insertion into a dict and a removal: waiters are
 collected in buckets whose width is about a thirtieth of the wait. A timer fires at the beginning of
 the first bucket. Requests that still wait then move to a narrower bucket, down to one millisecond,
-so each request expires exactly at its deadline. When all requests of a bucket were answered before,
-it needs no timer of its own: the next one is for the first bucket in which a request still waits.
+so each request expires exactly at its deadline. When all requests of a bucket got a response
+before, it needs no timer of its own: the next one is for the first bucket in which a request still
+waits.
 
 Kafka's purgatory does the same with a hierarchical timing wheel
 (`org.apache.kafka.server.util.timer.TimingWheel`).
@@ -74,7 +75,7 @@ class Deadlines:
     @property
     def is_full(self) -> bool:
         """Whether the maximum of waiting requests is reached. Further requests may not wait, and
-        are answered at once."""
+        get a response at once."""
         return self.count >= LIMITS.purgatory_requests
 
     def add(self, turn: Turn, wait_ms: int, waiter: Waiter) -> None:

@@ -1,4 +1,4 @@
-"""Reports clients that could not sign in, and what clients were denied.
+"""Reports clients that could not authenticate, and what clients were denied.
 
 Clients repeat what was refused, some of them many times a second, and anybody can send wrong
 passwords. So a repetition within SAME_MS is not reported, and of many different refusals only the
@@ -21,7 +21,7 @@ RECENT_MAX: Final = 100
 """How many refusals are remembered, to recognize their repetitions."""
 
 NAME_CHARACTERS: Final = 100
-"""Longer names are cut off, because clients choose them before they have signed in."""
+"""Longer names are cut off, because clients choose them before they have authenticated."""
 
 
 class Refusals:
@@ -33,14 +33,15 @@ class Refusals:
     def authentication_failed(
         self, user: str, address: str, mechanism: str, cause: str, turn: Turn
     ) -> None:
-        """A client at this address has failed to sign in. `user` is empty if it has named none."""
+        """A client at this address has failed to authenticate. `user` is empty if it has named
+        none."""
         self._report(SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause), turn)
 
     def denial(
         self, user: str, operation: str, resource: str, name: str, cause: str, turn: Turn
     ) -> None:
-        """A client lacks the right to an operation on the resource of this type and name, such as
-        ("READ", "TOPIC", "orders"). `cause` says which ACL denies it, or that none allows it."""
+        """A client lacks the permission to an operation on the resource of this type and name, such
+        as ("READ", "TOPIC", "orders"). `cause` says which ACL denies it, or that none allows it."""
         topic = name[:NAME_CHARACTERS] if resource == "TOPIC" else ""
         self._report(Denied(topic, user, operation, resource, name[:NAME_CHARACTERS], cause), turn)
 

@@ -257,11 +257,11 @@ class ReadingBegun(Trace, frozen=True):
 
 
 class SignInFailed(Trace, frozen=True):
-    """A client could not sign in. A broker reports only some of them if there are many, see
+    """A client could not authenticate. A broker reports only some of them if there are many, see
     `core/refusals.py`."""
 
     user: str
-    """As whom the client wanted to sign in; empty if it has not said so."""
+    """As whom the client wanted to authenticate; empty if it has not said so."""
     address: str
     mechanism: str
     """Empty when the connection has failed before, in the TLS handshake."""

@@ -212,7 +212,7 @@ class Reply(msgspec.Struct):
     mute_ms: int = 0
     """How long the connection is not read any more, because its client is over its quota."""
     is_authenticated: bool = False
-    """The client has signed in. From now on its requests may be as large as those of others."""
+    """The client has authenticated. From now on its requests may be as large as those of others."""
 
 
 class Send(msgspec.Struct):
@@ -379,7 +379,7 @@ class Core(Protocol):
 
     def settle(self, turn: Turn) -> None:
         """All writes of this turn have ended. Act on their results: raise high watermarks, push to
-        followers, and answer requests.
+        followers, and respond to requests.
 
         When it adds more disk operations, it is called again after them.
         """

@@ -9,7 +9,7 @@ necessary because ZeroMQ may deliver messages for a process that has ended to it
 uses broker epochs for the same purpose (KIP-380). The messages have no versions, because all
 processes of a cluster run the same release.
 
-A message is delivered at most once. A process that needs an answer repeats its request after a
+A message is delivered at most once. A process that needs a response repeats its request after a
 while. Changes of state are compare-and-set or name a position, so a repeated message has no effect.
 
 Replication uses one *stream* for each partition, between its leader and a follower:
@@ -26,8 +26,8 @@ Each `Open` has a new stream id, and all messages of the stream contain it. Mess
 streams are dropped. An `Ack` is a fetch position: the follower has all records below `log_end` in
 this leader epoch. When the base offset of a push is not the follower's log end, the follower opens
 a new stream. A push without batches reports a new high watermark or log start offset, or requests
-an `Ack`. The leader answers each `Open` that it accepts with a push at once. The follower repeats
-an `Open` that is not answered.
+an `Ack`. The leader responds to each `Open` that it accepts with a push at once. The follower
+repeats an `Open` that gets no response.
 """
 
 from __future__ import annotations
@@ -174,8 +174,8 @@ class CompactionEnded(msgspec.Struct, frozen=True, tag=True):
 
 
 class Register(msgspec.Struct, frozen=True, tag=True):
-    """Broker to controller: register. Repeated until it is answered. An incarnation that registers
-    again gets the same broker epoch."""
+    """Broker to controller: register. Repeated until it gets a response. An incarnation that
+    registers again gets the same broker epoch."""
 
     broker_id: int
     incarnation: int
@@ -251,7 +251,7 @@ class IsrChange(msgspec.Struct, frozen=True):
 
 
 class AlterPartition(msgspec.Struct, frozen=True, tag=True):
-    """Leader to controller: proposes changes of ISRs. Answered by `PartitionAltered`."""
+    """Leader to controller: proposes changes of ISRs. The response is `PartitionAltered`."""
 
     broker_epoch: int
     request: int
@@ -290,7 +290,7 @@ class ProducerIdBlock(msgspec.Struct, frozen=True, tag=True):
 class Forward(msgspec.Struct, frozen=True, tag=True):
     """Broker to controller: a client's request that only the controller can decide (KIP-590). The
     payload frame has its body unchanged. A repeated request has the same `correlation`, and is
-    carried out once. Without an answer in time, the broker returns REQUEST_TIMED_OUT to the
+    carried out once. Without a response in time, the broker returns REQUEST_TIMED_OUT to the
     client."""
 
     correlation: int
@@ -299,8 +299,8 @@ class Forward(msgspec.Struct, frozen=True, tag=True):
     client_id: str | None
     timeout_ms: int
     first_open: int = 0
-    """The lowest correlation of all requests that still wait for an answer. The controller forgets
-    the answers to earlier ones."""
+    """The lowest correlation of all requests that still wait for a response. The controller forgets
+    the responses to earlier ones."""
 
 
 class Forwarded(msgspec.Struct, frozen=True, tag=True):
@@ -314,7 +314,7 @@ class Forwarded(msgspec.Struct, frozen=True, tag=True):
 
 class AreYouThere(msgspec.Struct, frozen=True, tag=True):
     """Broker to broker: checks whether the receiver runs, when a client's request suggests that it
-    does not. Answered at once with `HereIAm`."""
+    does not. The immediate response is `HereIAm`."""
 
     number: int
 
@@ -423,7 +423,7 @@ class Ack(msgspec.Struct, frozen=True, tag=True):
 
 class KafkaRequest(msgspec.Struct, frozen=True, tag=True):
     """Client or broker to broker: a Kafka request in the payload (header and body, without the
-    length). Answered with `KafkaResponse`."""
+    length). The response is `KafkaResponse`."""
 
     number: int = 0
     """Rises with each request of a broker, also from one incarnation to the next. A broker ignores

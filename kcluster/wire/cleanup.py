@@ -1,6 +1,6 @@
 """Bus messages that have a broker delete old segments and compact logs at once.
 
-A client repeats `CleanUp` until nothing more is due. Each answer says what the broker has deleted
+A client repeats `CleanUp` until nothing more is due. Each response says what the broker has deleted
 since the one before, and why it keeps the rest.
 """
 
@@ -32,8 +32,8 @@ class Kept:
 
 
 class CleanUp(msgspec.Struct, frozen=True, tag=True):
-    """Client to broker: delete old segments of these topics, and compact their logs. Answered with
-    `CleanedUp`."""
+    """Client to broker: delete old segments of these topics, and compact their logs. The response
+    is `CleanedUp`."""
 
     request: int
     topics: list[str] = []
@@ -69,7 +69,7 @@ class CleanedLog(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class CleanedUp(msgspec.Struct, frozen=True, tag=True):
-    """Broker to client: the answer to `CleanUp`."""
+    """Broker to client: the response to `CleanUp`."""
 
     request: int
     logs: list[CleanedLog]

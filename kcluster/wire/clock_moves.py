@@ -17,7 +17,7 @@ class MoveClock(msgspec.Struct, frozen=True, tag=True):
 
 
 class ClockMoved(msgspec.Struct, frozen=True, tag=True):
-    """The answer to the `MoveClock` with this number, when that is done."""
+    """The response to the `MoveClock` with this number, when that is done."""
 
     number: int
     ahead_ms: int

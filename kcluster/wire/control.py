@@ -8,9 +8,9 @@ from its standard output:
                       <---  Refused | Running
 
 All other programs use ZeroMQ. They send [request number, command] as one MessagePack frame from a
-DEALER socket to the supervisor's ROUTER socket, and receive [request number, answer]. The answer is
-sent when the command has been carried out. Repeating a command whose result is already there is not
-an error.
+DEALER socket to the supervisor's ROUTER socket, and receive [request number, response]. The
+response is sent when the command has been carried out. Repeating a command whose result is already
+there is not an error.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     """The id of the first broker of a new cluster; the others count up from it."""
     has_tls: bool | None = None
     mechanisms: tuple[str, ...] | None = None
-    """The SASL mechanisms; an empty tuple ends the sign-in."""
+    """The SASL mechanisms; an empty tuple ends authentication."""
     has_acls: bool | None = None
     has_registry: bool | None = None
     """Whether the cluster has a schema registry."""
@@ -133,8 +133,8 @@ class Describe(msgspec.Struct, frozen=True, tag=True):
 
 class Kill(msgspec.Struct, frozen=True, tag=True):
     """Send `signal` to processes, and do not restart them, except after `restart_after_ms`.
-    Answered when the processes have ended, or at once for a signal that does not end them. After
-    `timeout_ms` it is answered in any case.
+    The response comes when the processes have ended, or at once for a signal that does not end
+    them. After `timeout_ms` it gets a response in any case.
 
     In all commands, `ids` are the ids of brokers, or COORDINATOR. 0 also stands for the coordinator
     when no broker has the id 0."""
@@ -152,7 +152,7 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
 
 
 class Start(msgspec.Struct, frozen=True, tag=True):
-    """Start processes. Answered when they are ready."""
+    """Start processes. The response comes when they are ready."""
 
     ids: list[int]
     timeout_ms: int = 30_000
@@ -183,8 +183,8 @@ class Resume(msgspec.Struct, frozen=True, tag=True):
 
 
 class SetFault(msgspec.Struct, frozen=True, tag=True):
-    """Begin a fault. Answered when the processes that carry it out have done so, except for those
-    that are paused or starting."""
+    """Begin a fault. The response comes when the processes that carry it out have done so, except
+    for those that are paused or starting."""
 
     fault: Fault
     for_ms: int | None = None
@@ -214,7 +214,7 @@ class RemoveBroker(msgspec.Struct, frozen=True, tag=True):
 
 
 class SaveSnapshot(msgspec.Struct, frozen=True, tag=True):
-    """Save the state of the whole cluster at one moment. Answered when it is complete."""
+    """Save the state of the whole cluster at one moment. The response comes when it is complete."""
 
     name: str
     timeout_ms: int = 30_000
@@ -222,14 +222,14 @@ class SaveSnapshot(msgspec.Struct, frozen=True, tag=True):
 
 
 class RestoreSnapshot(msgspec.Struct, frozen=True, tag=True):
-    """Replace the state of the cluster by a snapshot. Answered when clients can write."""
+    """Replace the state of the cluster by a snapshot. The response comes when clients can write."""
 
     name: str
     timeout_ms: int = 30_000
 
 
 class AdvanceClock(msgspec.Struct, frozen=True, tag=True):
-    """Move the cluster's clock forward. Answered with `ClockAdvanced` when all that is due at the
+    """Move the cluster's clock forward. The response is `ClockAdvanced` when all that is due at the
     new time has happened."""
 
     by_ms: int
@@ -237,7 +237,7 @@ class AdvanceClock(msgspec.Struct, frozen=True, tag=True):
 
 
 class Down(msgspec.Struct, frozen=True, tag=True):
-    """Stop the cluster. Answered when all processes except the supervisor have ended."""
+    """Stop the cluster. The response comes when all processes except the supervisor have ended."""
 
     timeout_ms: int = 30_000
     is_forced: bool = False
@@ -360,8 +360,8 @@ class Recovery(msgspec.Struct, frozen=True):
 
 
 class Working(msgspec.Struct, frozen=True, tag=True):
-    """Sent to a client that waits for brokers to start, while these recover their logs. The answer
-    to the command follows later with the same number."""
+    """Sent to a client that waits for brokers to start, while these recover their logs. The
+    response to the command follows later with the same number."""
 
     recoveries: list[Recovery]
 

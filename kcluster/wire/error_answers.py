@@ -96,7 +96,7 @@ def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: 
 
 
 def _named(cls: Any, asked: Any) -> list[Any]:
-    """What the request names in lists whose elements have answers of this class."""
+    """What the request names in lists whose elements have responses of this class."""
     if not isinstance(asked, Struct):
         return []
     lists = [field for field in fields_of(type(asked)) if field.is_array]
@@ -105,7 +105,7 @@ def _named(cls: Any, asked: Any) -> list[Any]:
         is_plain = not isinstance(field.type, type)
         if is_plain or not _names(cls) or _names(field.type) & _names(cls):
             found += getattr(asked, field.name) or ()
-    # AlterReplicaLogDirs names topics within directories, and is answered for each topic.
+    # AlterReplicaLogDirs names topics within directories, and gets a response for each topic.
     return found or [
         each
         for field in lists
@@ -206,7 +206,7 @@ def things_in(named: Struct, path: str) -> list[Any]:
 
 
 def join(response: Message, more: Message) -> None:
-    """Add the answers in `more` to those in `response`."""
+    """Add the responses in `more` to those in `response`."""
     for field in fields_of(type(response)):
         if field.is_array and _has_error(field.type):
             responses = [*getattr(response, field.name), *getattr(more, field.name)]
@@ -224,8 +224,8 @@ def places_in(request: Message) -> dict[str | bytes, int]:
 
 
 def arrange(response: M, places: Mapping[str | bytes, int]) -> M:
-    """Put the answers in a response into the order in which the request names the things that they
-    are about."""
+    """Put the responses in a response into the order in which the request names the things that
+    they are about."""
 
     def place(result: Any) -> int:
         return min((places[key] for key in _keys(result) if key in places), default=len(places))
@@ -255,8 +255,8 @@ def name_of(thing: Any) -> str:
 
 @functools.cache
 def _names(cls: Any) -> frozenset[str]:
-    """The fields that say what a struct is about. An answer has none if it only says what became of
-    the thing at the same place in the request."""
+    """The fields that say what a struct is about. A response has none if it only says what became
+    of the thing at the same place in the request."""
     names = frozenset(_SAME.get(name, name) for name in cls.__struct_fields__)
     return names - {"error_code", "error_message", "matching_acls"}
 

@@ -153,8 +153,8 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
 
 
 class ClientFault(MessageFault, frozen=True, tag="clients"):
-    """Requests of clients and their answers are lost or late, or connections are closed in the
-    middle of an answer. TCP loses nothing in between, so after a dropped request or answer a
+    """Requests of clients and their responses are lost or late, or connections are closed in the
+    middle of a response. TCP loses nothing in between, so after a dropped request or response a
     connection transfers nothing more until the fault ends."""
 
     brokers: list[int]
@@ -271,7 +271,7 @@ Fault: TypeAlias = LinkFault | ClientFault | RequestFault | DiskFault
 
 
 class SetFaults(msgspec.Struct, frozen=True, tag=True):
-    """Supervisor to any process: all faults that it has to carry out from now on. Answered with
+    """Supervisor to any process: all faults that it has to carry out from now on. The response is
     `FaultsSet`."""
 
     revision: int
@@ -281,7 +281,7 @@ class SetFaults(msgspec.Struct, frozen=True, tag=True):
 
 
 class FaultsSet(msgspec.Struct, frozen=True, tag=True):
-    """Process to supervisor: the answer to the `SetFaults` with this revision."""
+    """Process to supervisor: the response to the `SetFaults` with this revision."""
 
     revision: int
 

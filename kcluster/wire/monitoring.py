@@ -1,6 +1,6 @@
-"""Bus messages that monitor a server process: requests for its state, and the answers.
+"""Bus messages that monitor a server process: requests for its state, and the responses.
 
-    Describe...    one answer with the present state
+    Describe...    one response with the present state
     Watch          the state now, and each change of it
 
 `kcluster status`, `kcluster top` and the metrics use them.
@@ -80,7 +80,7 @@ class Watch(msgspec.Struct, frozen=True, tag=True):
     """Client to coordinator or broker: requests the state now, and each change of it. The lease
     ends after `lease_ms` unless the client repeats the request with the same number.
 
-    A broker answers with `Replicas`, the coordinator with `Image`. Their field `number` counts
+    A broker responds with `Replicas`, the coordinator with `Image`. Their field `number` counts
     the messages from 0 for each watcher and request number. A watcher that has missed one sends a
     request with a new number, and receives the complete state again.
     """

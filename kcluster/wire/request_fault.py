@@ -1,4 +1,4 @@
-"""The fault that makes brokers answer requests with an error, late, or not at all."""
+"""The fault that makes brokers respond to requests with an error, late, or not at all."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag
     client_id: str | None = None
     """Only for clients with this id."""
     error: int = 0
-    """The error code in the answer; 0 for none."""
+    """The error code in the response; 0 for none."""
     delay_ms: int = 0
     no_answer: bool = False
     close: bool = False
-    """Whether the connection is closed in place of an answer."""
+    """Whether the connection is closed in place of a response."""
     after: bool = False
     """Whether the request takes effect first."""
     first: int = 1

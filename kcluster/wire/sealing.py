@@ -14,6 +14,6 @@ class Seal(msgspec.Struct, frozen=True, tag=True):
 
 
 class Sealed(msgspec.Struct, frozen=True, tag=True):
-    """Broker to supervisor: the answer to the `Seal` with this number."""
+    """Broker to supervisor: the response to the `Seal` with this number."""
 
     number: int

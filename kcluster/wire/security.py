@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 ANONYMOUS: Final = "ANONYMOUS"
-"""The user of a connection without sign-in and without a client certificate, as in Kafka."""
+"""The user of a connection without authentication and without a client certificate, as in Kafka."""
 
 
 class Security(msgspec.Struct, frozen=True):
@@ -17,7 +17,8 @@ class Security(msgspec.Struct, frozen=True):
     has_tls: bool = False
     """Whether the Kafka port speaks TLS."""
     mechanisms: tuple[str, ...] = ()
-    """The SASL mechanisms with which clients can sign in. When it is empty, there is no sign-in."""
+    """The SASL mechanisms with which clients can authenticate. When it is empty, there is no
+    authentication."""
     has_acls: bool = False
     """Whether a client may only do what an ACL allows its user."""
 

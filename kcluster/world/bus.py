@@ -10,8 +10,8 @@ come from an outdated incarnation of the sender (INV-10).
 
 **Senders.** A server process identifies itself as `p<id>.<incarnation>`. Any other connection is a
 *control connection*, as of a command line. It gets a negative id, to which replies are sent, and
-may send only the messages in `CLIENT_REQUESTS`. There is no password: the permissions of the directory
-with the sockets decide who can connect, and the identity of a connection is trusted.
+may send only the messages in `CLIENT_REQUESTS`. There is no password: the permissions of the
+directory with the sockets decide who can connect, and the identity of a connection is trusted.
 
 **Sending never blocks.** A message that a socket does not accept is dropped and counted. All users
 of the bus must expect lost messages anyway.

@@ -1,6 +1,6 @@
 """Hands the faults of a process to the parts that carry them out.
 
-A process imports this module when it gets its first fault. Faults in the answers to requests are
+A process imports this module when it gets its first fault. Faults in the responses to requests are
 not handled here: the state machine of the broker receives the same message.
 """
 

@@ -1,10 +1,10 @@
-"""A TCP connection on which requests and answers are lost or late, or which ends in between.
+"""A TCP connection on which requests and responses are lost or late, or which ends in between.
 
 It passes on the bytes of another stream. Its user notices only that it has to wait. TCP delivers
-all bytes in order, or none. So after a request or an answer was dropped, the connection transfers
+all bytes in order, or none. So after a request or a response was dropped, the connection transfers
 nothing more in that direction until the fault ends, and then goes on.
 
-Delays begin when the first bytes of a request have arrived, and when an answer is ready. What
+Delays begin when the first bytes of a request have arrived, and when a response is ready. What
 follows meanwhile is passed on together with it.
 """
 
@@ -45,7 +45,7 @@ class _Way:
     def __init__(self) -> None:
         self.faults: Sequence[ClientFault] = ()
         self.due: float | None = None
-        """When the present request or answer may pass. None between two of them."""
+        """When the present request or response may pass. None between two of them."""
         self.is_stuck = False
         self.free_at = 0.0
         """When a limited rate lets the next bytes pass."""
@@ -56,7 +56,7 @@ class _Way:
         self.is_stuck = any(fault.drop for fault in faults) and self.is_stuck
 
     def begin(self, now: float, chance: Random) -> bool:
-        """A request or an answer begins. False when the connection has to be closed in it."""
+        """A request or a response begins. False when the connection has to be closed in it."""
         self.due = now
         for fault in self.faults:
             if fault.share < 1 and chance.random() >= fault.share:
@@ -160,7 +160,7 @@ class FaultyStream:
     def receive_both(self, first: memoryview, second: memoryview) -> int:
         return self.receive(first)
 
-    # --- answers --------------------------------------------------------------------------
+    # --- responses --------------------------------------------------------------------------
 
     def start_writing(self, writable: Callable[[], None]) -> None:
         self._writable = writable

@@ -18,13 +18,13 @@ While memory is short, connections whose frames arrive very slowly are closed.
 **Number of connections** (`max.connections`, KIP-402). A connection that has never sent a request
 may stay as long as any idle one, as in Kafka, because connection pools open some in advance. At the
 limit, a new connection replaces the oldest one that has sent no request for 10 seconds. With
-sign-in, it replaces the oldest one whose client has not signed in for so long. If there is none,
-the new connection is closed at once, so that its client knows. Kafka leaves it in the backlog until
-the client gives up. With TLS, a connection counts from the beginning of its handshake
+authentication, it replaces the oldest one whose client has not authenticated for so long. If there
+is none, the new connection is closed at once, so that its client knows. Kafka leaves it in the
+backlog until the client gives up. With TLS, a connection counts from the beginning of its handshake
 (`handshakes.py`).
 
-**Before the sign-in**, a request may have `sasl.server.max.receive.size` bytes. It counts as memory
-for requests, like any other.
+**Before authentication**, a request may have `sasl.server.max.receive.size` bytes. It counts as
+memory for requests, like any other.
 """
 
 from __future__ import annotations
@@ -113,8 +113,8 @@ class KafkaServer:
         self.meter = RequestMeter()
         self.connections: dict[int, TcpConnection] = {}
         self.silent: dict[int, TcpConnection] = {}
-        """The connections that have never sent a complete frame, or whose clients have not signed
-        in, the oldest first."""
+        """The connections that have never sent a complete frame, or whose clients have not
+        authenticated, the oldest first."""
         self.incomplete: dict[int, TcpConnection] = {}
         """The connections with an incomplete frame, the longest waiting first."""
         self.queued_bytes = 0
@@ -160,8 +160,8 @@ class KafkaServer:
     # --- World ----------------------------------------------------------------------------
 
     def reply(self, replies: Sequence[Reply], closes: Sequence[int]) -> None:
-        """Send replies, then close the connections in `closes`. Each reply answers the oldest open
-        request of its connection."""
+        """Send replies, then close the connections in `closes`. Each reply responds to the oldest
+        open request of its connection."""
         touched: dict[int, TcpConnection] = {}
         for reply in replies:
             connection = self.connections.get(reply.connection)

@@ -24,7 +24,7 @@ class RequestMeter:
         counts = self._by_api.get(api)
         if counts is None:
             if api not in APIS:
-                return  # a token of a client that signs in, which has no header
+                return  # a token of a client that authenticates, which has no header
             counts = self._by_api[api] = [0] * (len(_BOUNDS_NS) + 2)
         counts[0] += took_ns
         counts[bisect_left(_BOUNDS_NS, took_ns) + 1] += 1

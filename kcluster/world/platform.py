@@ -257,7 +257,7 @@ def ignores_case(directory: str | Path) -> bool:
     macOS. On Linux, directories of ext4 (chattr +F) and mounted volumes can do that, too.
 
     A file is created to find out, because such a property may differ between a directory and the
-    one above it. When that fails, the answer is False."""
+    one above it. When that fails, the result is False."""
     probe = Path(directory, "case.tmp")
     try:
         probe.touch()

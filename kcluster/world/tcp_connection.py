@@ -66,8 +66,8 @@ class TcpConnection:
         self._stream = stream
         self._server = server
         self._buffer: bytearray | mmap.mmap | None = None
-        """Has an incomplete frame, or frames that wait until earlier requests are answered, from
-        `_start` to `_end` (exclusive). An incomplete frame always starts at 0."""
+        """Has an incomplete frame, or frames that wait until earlier requests have their responses,
+        from `_start` to `_end` (exclusive). An incomplete frame always starts at 0."""
         self._view = memoryview(b"")
         self._start = 0
         self._end = 0
@@ -113,7 +113,7 @@ class TcpConnection:
         )
 
     def signed_in(self) -> None:
-        """The client has signed in: the limits for unknown clients end."""
+        """The client has authenticated: the limits for unknown clients end."""
         self.request_bytes_max = self._server.request_bytes_max
         self._server.silent.pop(self.id, None)
 
@@ -243,7 +243,8 @@ class TcpConnection:
                 self._keep(arenas.view[position:end])
 
     def resume(self) -> None:
-        """Continue with waiting frames, after a request was answered or memory has become free."""
+        """Continue with waiting frames, after a request got a response or memory has become
+        free."""
         if self._buffer is not None and not self._is_full and not self.is_closing:
             self._parse_own()
         self.look()

@@ -97,8 +97,8 @@ class TlsStream(WatchedSocket):
                 if size < len(buffer):
                     size += self._decrypt(buffer[size:])
             if self._outgoing.pending > RECORD_BYTES:
-                # Each change of keys that a client requests is answered with the next data. Without
-                # this limit, a client that only changes keys could fill the memory.
+                # Each change of keys that a client requests gets a response with the next data.
+                # Without this limit, a client that only changes keys could fill the memory.
                 raise ConnectionError("too many changes of keys (RFC 8446, section 4.6.3)")
             if not size and not self._has_ended:
                 raise BlockingIOError

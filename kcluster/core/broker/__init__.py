@@ -10,11 +10,11 @@ only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
     cleanup                              deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows
     readers                              events about clients that begin to read
-    sign_in                              lets only clients through that have signed in
+    sign_in                              authenticates clients with SASL
     request_faults                       requests that fail on demand
     rights/                              refuses what ACLs do not allow
     repeated_produce, repeated_fetch, produce_form, fetch_form
-                                         a shorter way for requests that a connection repeats
+                                         the fast path for requests that a connection repeats
     apis/, parts                         one file for each API, and what they all may use
     transactional_produce, transactional_requests, verification
                                          requests of transactional producers
@@ -31,5 +31,5 @@ only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
     members, other_brokers               which other processes are running
     connections, connection, quotas/     clients: their open requests and their quotas
     unsettled                            what a turn has changed, until its end
-    known                                what the broker knows; all other files may use it
+    known                                the state of the broker; all other files may use it
 """

@@ -33,8 +33,8 @@ def address_for(origin: Origin, broker: BrokerImage) -> tuple[str, int]:
     if listener.advertise:
         host = listener.advertise
     elif origin.local == IPV6_LOOPBACK and listener.has_ipv4_loopback:
-        # A client may use both loopback addresses in turn, and must get the same answer each time:
-        # librdkafka closes its connections to a broker whose address has changed.
+        # A client may use both loopback addresses in turn, and must get the same response each
+        # time: librdkafka closes its connections to a broker whose address has changed.
         host = IPV4_LOOPBACK
     else:
         host = origin.local or broker.host

@@ -8,9 +8,9 @@
 
 A turn has two steps. `handle` takes in an event, adds writes to the turn, and marks the replicas
 that changed as dirty. When the disk has carried out the writes, `settle` moves the positions and
-high watermarks of the dirty replicas, answers the requests that waited for them, and sends one push
-to each follower and one acknowledgement to each leader. So no message or answer leaves before the
-writes that it depends on are done.
+high watermarks of the dirty replicas, responds to the requests that waited for them, and sends one
+push to each follower and one acknowledgement to each leader. So no message or response leaves
+before the writes that it depends on are done.
 """
 
 from __future__ import annotations
@@ -302,8 +302,8 @@ class BrokerCore:
         token_keys: Callable[[], Any],
         salt_secret: str,
     ) -> None:
-        """Serve only TCP clients that have signed in. For the arguments see `Authenticator`."""
-        from kcluster.core.broker.sign_in import (  # noqa: PLC0415 - most clusters have no sign-in
+        """Serve only TCP clients that have authenticated. For the arguments see `Authenticator`."""
+        from kcluster.core.broker.sign_in import (  # noqa: PLC0415 - few clusters need it
             Authenticator,
             CheckEnded,
         )
@@ -364,7 +364,7 @@ class BrokerCore:
 
     def _settle(self, replica: Replica, turn: Turn) -> None:
         """Process what this turn has written to one replica: move its position and high watermark,
-        and answer the requests that waited for them."""
+        and respond to the requests that waited for them."""
         log = replica.log
         if log.failure:
             self.roles.take_offline(replica, turn, log.failure)

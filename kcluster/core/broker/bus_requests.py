@@ -1,7 +1,7 @@
 """Sends requests to other brokers, over ZeroMQ.
 
     BusRequests.send --KafkaRequest--> Admission --> handler of the API
-              done <-----KafkaResponse-------------------- answer
+              done <-----KafkaResponse-------------------- response
 
 The transaction coordinator sends WriteTxnMarkers in this way to the leaders of partitions. A broker
 also sends such requests to itself, so there is one way for all leaders. Commands for the

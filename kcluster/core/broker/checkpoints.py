@@ -11,11 +11,11 @@
 Most checkpoints only save work. With a recovery point that is too low, recovery scans more of the
 log; a high watermark that is too low is corrected by the leader.
 
-The log start matters more, for two reasons. DeleteRecords is answered after it is written, so that
-the deleted records do not come back when the broker is killed. And it is the only way to notice
-that the first segment of a log is missing. So this file is synced to disk at every write: if a
-power failure destroyed it, a log that has lost its first segment would look like one whose records
-were deleted. A checkpointed offset beyond the end of its log is ignored.
+The log start matters more, for two reasons. DeleteRecords gets a response after it is written, so
+that the deleted records do not come back when the broker is killed. And it is the only way to
+notice that the first segment of a log is missing. So this file is synced to disk at every write: if
+a power failure destroyed it, a log that has lost its first segment would look like one whose
+records were deleted. A checkpointed offset beyond the end of its log is ignored.
 
 A write that lowers an offset is also more than a saving; it happens when a log is truncated or
 created anew. If it fails, the file still has the old value, which could be taken for that of the

@@ -1,6 +1,6 @@
-"""Combines the answers to the parts of one request into one response.
+"""Combines the responses to the parts of one request into one response.
 
-A request may name several groups, each of which is answered in a turn of its own.
+A request may name several groups, each of which gets a response in a turn of its own.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ T = TypeVar("T")
 
 class CombinedResponse(Generic[T]):
     def __init__(self, turn: Turn, count: int, then: Callable[[Turn, list[T]], None]) -> None:
-        """`then` is called once with all `count` answers, in the order of the parts, as soon as the
-        last one is known. When `count` is 0, it is called at once."""
+        """`then` is called once with all `count` responses, in the order of the parts, as soon as
+        the last one is known. When `count` is 0, it is called at once."""
         self._responses: list[Any] = [None] * count
         self._missing = count
         self._then = then
@@ -24,7 +24,7 @@ class CombinedResponse(Generic[T]):
             then(turn, [])
 
     def part(self, index: int) -> Callable[[Turn, T], None]:
-        """The function that takes the answer to part `index`. It must be called exactly once."""
+        """The function that takes the response to part `index`. It must be called exactly once."""
 
         def respond(turn: Turn, value: T) -> None:
             self._responses[index] = value

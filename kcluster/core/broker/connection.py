@@ -21,32 +21,32 @@ NAME_CHARACTERS: Final = 200
 
 
 class OpenRequest(Protocol):
-    """A request that has not been answered yet: a `Call` or a `FastProduce`."""
+    """A request that has no response yet: a `Call` or a `FastProduce`."""
 
     @property
     def connection(self) -> Connection: ...
 
     @property
     def parts(self) -> list[Part] | None:
-        """The response frame. None while there is no answer, empty when there will be none."""
+        """The response frame. None while there is no response, empty when there will be none."""
 
     @property
     def when_next(self) -> Callable[[], None] | None:
-        """Called when all earlier requests of the connection are answered."""
+        """Called when all earlier requests of the connection have their responses."""
 
     @property
     def mute_ms(self) -> int:
-        """For how long the connection is not read after the answer."""
+        """For how long the connection is not read after the response."""
 
 
 class Gate(Protocol):
-    """Looks at the requests of a client that has to sign in."""
+    """Looks at the requests of a client that has to authenticate."""
 
     def admits(self, frame: memoryview, turn: Turn) -> bool:
         """Whether this frame is a request that may be served now."""
 
     def handshake(self, call: Any, mechanism: str, turn: Turn) -> Any:
-        """The client wants to sign in with this mechanism. Returns the response, or None
+        """The client wants to authenticate with this mechanism. Returns the response, or None
         when it comes later. `call` is a `Call`, which belongs to a higher layer."""
 
     @property
@@ -82,11 +82,11 @@ class Connection:
         """Where responses are sent on the bus: a control connection, or another broker."""
         self.origin = origin
         self.calls: deque[OpenRequest] = deque()
-        """The requests that are not answered yet, the oldest first."""
+        """The requests that have no response yet, the oldest first."""
         self.produce_templates: list[ProduceTemplate] = []
-        """The forms of Produce requests that the client may repeat."""
+        """The templates of Produce requests that the client may repeat."""
         self.fetch_templates: list[FetchTemplate] = []
-        """The forms of Fetch requests that the client may repeat."""
+        """The templates of Fetch requests that the client may repeat."""
         self.has_fetched = False
         """Whether the client has sent a Fetch request."""
         self.held: list[memoryview] = []
@@ -98,7 +98,7 @@ class Connection:
         self.user = origin.user or ANONYMOUS
         """Who the client is: the name behind `User:` in an ACL."""
         self.gate: Gate | None = None
-        """None when the client need not sign in, or has done so for as long as it likes."""
+        """None when the client need not authenticate, or has done so for as long as it likes."""
         self.software = ""
         """The name of the client library, if the client has sent it (KIP-511)."""
         self.software_version = ""

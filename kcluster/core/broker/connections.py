@@ -1,15 +1,15 @@
 """Keeps the open requests of clients, and sends the responses in order.
 
 Each connection receives its responses in the order of its requests (Kafka's protocol guide,
-"Network"). So a response that is ready waits until all earlier requests are answered. A waiting
-response must not refer to spans of files, which may be compacted or truncated meanwhile. So Fetch
-reads only when `Call.is_next`.
+"Network"). So a response that is ready waits until all earlier requests have their responses. A
+waiting response must not refer to spans of files, which may be compacted or truncated meanwhile. So
+Fetch reads only when `Call.is_next`.
 
 A connection is either a TCP connection, with a positive number, or one on the bus, with a negative
 number. The same handlers serve both. On the bus, a response is one frame without a length prefix,
 and contains the bytes of files instead of spans. A response without a frame tells the client that
 its connection is closed. Nobody reports the end of a connection on the bus,
-so its state is dropped when all its requests are answered.
+so its state is dropped when all its requests have their responses.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ NO_BODY: Final = memoryview(b"")
 
 
 class Call(msgspec.Struct, eq=False):
-    """One request that has not been answered yet."""
+    """One request that has no response yet."""
 
     _connections: Connections
     connection: Connection
@@ -52,17 +52,17 @@ class Call(msgspec.Struct, eq=False):
     """The encoded request without its header. Only the handler may use it: it is cleared
     afterwards, so that waiting requests do not keep their frames in memory."""
     parts: list[Part] | None = None
-    """The response frame. None while there is no answer, empty when there will be none."""
+    """The response frame. None while there is no response, empty when there will be none."""
     when_next: Callable[[], None] | None = None
-    """Called when all earlier requests of the connection are answered."""
+    """Called when all earlier requests of the connection have their responses."""
     is_withheld: bool = False
     """The records of a Fetch were left out, because the client has exceeded its quota."""
     mute_ms: int = 0
-    """For how long the connection is not read after the answer."""
+    """For how long the connection is not read after the response."""
     faulty_response: FaultyResponse | None = None
-    """The fault that its answer meets."""
+    """The fault that its response meets."""
     restriction: ChangedResponse | None = None
-    """What ACLs change in its answer."""
+    """What ACLs change in its response."""
     metered: Metered | None = None
     """The client's quotas, if it has any. Only then are the following fields used."""
     size: int = 0
@@ -94,8 +94,8 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def is_next(self) -> bool:
-        """Whether all earlier requests of the connection are answered, so that the response to this
-        one would be sent at once."""
+        """Whether all earlier requests of the connection have their responses, so that the response
+        to this one would be sent at once."""
         calls = self.connection.calls
         return not calls or calls[0] is self
 
@@ -105,7 +105,7 @@ class Call(msgspec.Struct, eq=False):
         return f"/{java_address(self.connection.origin.client or '127.0.0.1')}"
 
     def respond(self, turn: Turn, response: Message) -> None:
-        """Answer with this message, in the version of the request. If the client has exceeded its
+        """Respond with this message, in the version of the request. If the client has exceeded its
         quota, `mute_ms` is set, and the records of a Fetch may be left out."""
         faulty, self.faulty_response = self.faulty_response, None
         if faulty is not None:
@@ -118,20 +118,20 @@ class Call(msgspec.Struct, eq=False):
         header = self.header
         version = header.api_version
         if not APIS[header.api_key].serves(version):
-            # Only ApiVersions is answered in a version that is not supported (KIP-511).
+            # Only ApiVersions gets a response in a version that is not supported (KIP-511).
             version = 0
         if self.metered is not None:
             response = self.metered.throttle(self, response, turn.now_ms)
         self.respond_encoded(turn, encode_parts(response, version))
 
     def respond_encoded(self, turn: Turn, body: list[Part]) -> None:
-        """Answer with an encoded body."""
+        """Respond with an encoded body."""
         header = self.header
         self.parts = response_frame(header.api_key, header.api_version, header.correlation_id, body)
         self._connections.responded(turn, self)
 
     def forget(self, turn: Turn) -> None:
-        """End this request without an answer (Produce with acks=0)."""
+        """End this request without a response (Produce with acks=0)."""
         if self.restriction is not None:
             # ACLs have refused a part of the request. Only the end of the connection can say so.
             self.close(turn)
@@ -142,7 +142,7 @@ class Call(msgspec.Struct, eq=False):
         self._connections.responded(turn, self)
 
     def close(self, turn: Turn) -> None:
-        """Close the connection instead of answering."""
+        """Close the connection instead of responding."""
         self._connections.close(turn, self.connection)
 
 
@@ -163,7 +163,7 @@ class Connections:
         self._files = files
         self.by_number: dict[int, Connection] = {}
         self.gate_of: Callable[[Connection], Gate] | None = None
-        """Makes the gate of a new TCP connection. None when clients need not sign in."""
+        """Makes the gate of a new TCP connection. None when clients need not authenticate."""
         self.throttled = monitoring.Throttled()
         self._bus_clients: dict[int, int] = {}
         """The time of the last request of each client on ZeroMQ, the oldest first."""
@@ -182,8 +182,8 @@ class Connections:
         return Call(self, connection, header, NO_BODY)
 
     def responded(self, turn: Turn, call: OpenRequest) -> None:
-        """Send the response of `call`, and those that waited for it, unless an earlier request is
-        not answered yet."""
+        """Send the response of `call`, and those that waited for it, unless an earlier request has
+        no response yet."""
         connection = call.connection
         number = connection.number
         calls = connection.calls
@@ -202,7 +202,7 @@ class Connections:
                 )
             if number >= 0:
                 # Reply also when there is no response, because the TCP server counts the requests
-                # of a connection that are not answered yet.
+                # of a connection that have no response yet.
                 turn.reply(number, parts, first.mute_ms)
             elif parts:
                 turn.send(connection.bus_id, bus.KafkaResponse(), [self._joined(parts)])
@@ -210,8 +210,8 @@ class Connections:
             self.by_number.pop(number, None)
 
     def close(self, turn: Turn, connection: Connection) -> None:
-        """Close a connection. Responses that were sent before still arrive, and requests that are
-        not answered yet never will be."""
+        """Close a connection. Responses that were sent before still arrive, and requests that have
+        no response yet never get one."""
         connection.calls.clear()
         if connection.number >= 0:
             turn.closes.append(connection.number)

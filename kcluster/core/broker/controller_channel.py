@@ -5,11 +5,11 @@
          |                                     v
          +--- unknown epoch ------------ fenced, unfenced, shutting down
 
-The broker continues to work when the controller is not running: its heartbeats are then not
-answered, and epochs and the ISR keep the data safe. There is one exception. When the process of the
+The broker continues to work when the controller is not running: its heartbeats then get no
+response, and epochs and the ISR keep the data safe. There is one exception. When the process of the
 broker stood still for longer than its session, it first asks the controller whether it is still
-registered (INV-19). `BrokerState.awaits_confirmation` is true until a heartbeat that was sent after that
-is answered.
+registered (INV-19). `BrokerState.awaits_confirmation` is true until a heartbeat that was sent after
+that gets a response.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ CHANGES_PER_REQUEST: Final = 1000
 """How many partitions one AlterPartition message may have."""
 
 REQUESTS_KEPT: Final = 100
-"""How many AlterPartition messages may wait for an answer. Answers to older ones are ignored."""
+"""How many AlterPartition messages may wait for a response. Responses to older ones are ignored."""
 
 
 class HeartbeatDue(Timer, msgspec.Struct):
@@ -72,13 +72,13 @@ class ControllerChannel:
         self._heartbeat_ms = heartbeat_ms
         self._log_ends = log_ends
         self.is_fenced = True
-        """Whether the broker was fenced at its last answered heartbeat."""
+        """Whether the broker was fenced in the last response to a heartbeat."""
         self.wants_shutdown = False
         self.may_shut_down = False
         self._nonce = 0
         """The number of the last heartbeat."""
         self._asked_nonce = 0
-        """The first heartbeat whose answer ends `BrokerState.awaits_confirmation`."""
+        """The first heartbeat whose response ends `BrokerState.awaits_confirmation`."""
         self._proposals: dict[int, list[tuple[Replica, LeaderState, Proposal]]] = {}
         self._request = state.first_number
         self._is_registering = False
@@ -92,7 +92,7 @@ class ControllerChannel:
         turn.at_next(self._heartbeat_ms, HeartbeatDue())
 
     def register(self, turn: Turn) -> None:
-        """Register this broker with the controller. This is repeated until it is answered."""
+        """Register this broker with the controller. This is repeated until it gets a response."""
         self._state.broker_epoch = -1
         identity = msgspec.structs.replace(
             self._identity, restart=self.restart, logs=self._log_ends()
@@ -132,14 +132,14 @@ class ControllerChannel:
 
     def stood_still(self, turn: Turn) -> None:
         """The process stood still for longer than its session: stop serving clients until the
-        controller has answered a new heartbeat (INV-19)."""
+        controller has responded to a new heartbeat (INV-19)."""
         self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
         self.heartbeat(turn)
 
     def heartbeat_replied(self, reply: HeartbeatReply, turn: Turn) -> None:
         if reply.broker_epoch != self._state.broker_epoch:
-            # This answers a heartbeat of an earlier registration.
+            # This responds to a heartbeat of an earlier registration.
             return
         if reply.unknown_epoch:
             self.register(turn)
@@ -157,7 +157,7 @@ class ControllerChannel:
     # --- ISR changes ----------------------------------------------------------------------
 
     def propose(self, turn: Turn, replicas: list[Replica]) -> None:
-        """Send the ISR changes that these leaders propose, if they are new or if their answer is
+        """Send the ISR changes that these leaders propose, if they are new or if their response is
         overdue."""
         if self._state.broker_epoch < 0:
             return
@@ -187,7 +187,7 @@ class ControllerChannel:
         """Apply the controller's decision. Returns the replicas whose committed ISR has changed."""
         asked = self._proposals.pop(message.request, [])
         if message.error:
-            # The proposals are sent again when their answer is overdue. The broker may be
+            # The proposals are sent again when their response is overdue. The broker may be
             # registered anew by then.
             return []
         outcomes = {(outcome.topic_id, outcome.partition): outcome for outcome in message.outcomes}

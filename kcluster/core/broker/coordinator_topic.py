@@ -40,7 +40,7 @@ LOAD_BYTES: Final = 256 << 10
 """How much of the log is read in one turn. This takes some milliseconds."""
 
 CREATED_MS: Final = 2000
-"""How long an answer waits until a new topic of a coordinator has leaders."""
+"""How long a response waits until a new topic of a coordinator has leaders."""
 
 
 class LoadShard(Timer, msgspec.Struct):
@@ -145,7 +145,7 @@ class CoordinatorTopic(ABC, Generic[S]):
         self.name = name
         self.creation: str | None = None
         """The result of creating the topic: None before the first request for it, "" while there is
-        no answer, then an error."""
+        no response, then an error."""
         self.shards: dict[int, S] = {}
         """By partition, for the partitions that this broker leads."""
 

@@ -29,7 +29,7 @@ class DelayedResponse(Waiter):
 
 
 class DelayedResponses:
-    """All answers of a broker that wait for such a condition."""
+    """All responses of a broker that wait for such a condition."""
 
     def __init__(self, deadlines: Deadlines) -> None:
         self._deadlines = deadlines
@@ -49,7 +49,7 @@ class DelayedResponses:
         self._responses.pop(response, None)
 
     def check(self, turn: Turn) -> None:
-        """Send the answers whose condition is true. Call this when the metadata has changed, or
+        """Send the responses whose condition is true. Call this when the metadata has changed, or
         when another broker has replied to a probe."""
         for response in list(self._responses):
             if response in self._responses and response.condition():

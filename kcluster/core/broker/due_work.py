@@ -50,7 +50,7 @@ class ClockJump:
         """What is left to do. Each function returns whether it is complete."""
 
     def run_steps(self, turn: Turn) -> bool:
-        """Do another part. Returns whether everything is done. Otherwise call this again soon."""
+        """Run the steps that can run now. Returns whether all are done; if not, call again soon."""
         while self._steps:
             if not self._steps[0](turn):
                 return False

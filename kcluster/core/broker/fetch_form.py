@@ -1,4 +1,4 @@
-"""The bytes that the Fetch requests of a connection have in common, and those of their answers.
+"""The bytes that the Fetch requests of a connection have in common, and those of their responses.
 
 See `repeated_fetch.py`.
 """
@@ -25,17 +25,17 @@ if TYPE_CHECKING:
 
 OFFSET: Final = struct.Struct(">q")
 EXAMPLE_OFFSET: Final = 0x5D1E7C0A93B2F648
-"""A number that occurs nowhere else in a request or an answer."""
+"""A number that occurs nowhere else in a request or a response."""
 
 _NUMBERS: Final = struct.Struct(">qqq")
-"""High watermark, last stable offset and log start offset, which are next to each other in an
-answer."""
+"""High watermark, last stable offset and log start offset, which are next to each other in a
+response."""
 _EXAMPLE: Final = EXAMPLE_OFFSET, 0x1112131415161718, 0x2122232425262728
 _EXAMPLE_RECORDS: Final = b"records"
 
 
 class FetchTemplate:
-    """The bytes of a request around its offset, and those of its answer around the numbers."""
+    """The bytes of a request around its offset, and those of its response around the numbers."""
 
     __slots__ = (
         "_after",
@@ -60,7 +60,7 @@ class FetchTemplate:
         self, frame: memoryview, offset_at: int, version: int, request: FetchRequest, max_bytes: int
     ) -> None:
         """`offset_at` is the position of the offset in the frame. `max_bytes` limits the records
-        of an answer, as the request does."""
+        of a response, as the request does."""
         [topic] = request.topics
         [wanted] = topic.partitions
         self.kind = bytes(frame[KIND])
@@ -102,7 +102,7 @@ class FetchTemplate:
     def encode_response(
         self, correlation_id: int, numbers: tuple[int, int, int], spans: list[Span], size: int
     ) -> list[Part]:
-        """The parts of the whole answer with its length prefix. `size` is that of all spans."""
+        """The parts of the whole response with its length prefix. `size` is that of all spans."""
         encoded_size = varint.unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
         total = self._fixed_bytes + len(encoded_size) + size
         head = self._layout.pack(total, correlation_id, self._before, *numbers, self._after)

@@ -1,9 +1,9 @@
-"""Forwards requests to the controller and passes on its answers (KIP-590).
+"""Forwards requests to the controller and passes on its responses (KIP-590).
 
-A request may be lost with the controller's process, and so may its answer. So the broker sends it
-again when the controller has restarted, and when the answer is overdue. The controller carries out
-each request once (REP-13, see `core/metadata/answers.py`). Without an answer in time, the client
-gets REQUEST_TIMED_OUT.
+A request may be lost with the controller's process, and so may its response. So the broker sends it
+again when the controller has restarted, and when the response is overdue. The controller carries
+out each request once (REP-13, see `core/metadata/answers.py`). Without a response in time, the
+client gets REQUEST_TIMED_OUT.
 
 The broker decodes each request before it forwards it. So the controller never receives malformed
 bytes, and the broker can return an error for each resource in the request.
@@ -35,7 +35,7 @@ Done = Callable[[Turn, int, memoryview | None], None]
 
 GRACE_MS: Final = 1500
 """Added to the request's own timeout. The controller may wait 1 s until the brokers have applied a
-change (REP-10), and its answer is more precise than a timeout."""
+change (REP-10), and its response is more precise than a timeout."""
 
 UNTIMED_MS: Final = 5000
 """The timeout of requests that have no field for one."""
@@ -44,12 +44,12 @@ LONGEST_MS: Final = 300_000
 """Longer timeouts of clients are reduced to this."""
 
 OVERDUE_MS: Final = 2000
-"""When a request is sent again to the same incarnation of the controller. The answer may take 1 s
+"""When a request is sent again to the same incarnation of the controller. The response may take 1 s
 until the brokers have applied a change (REP-10)."""
 
 
 def forward(forwards: Forwards, call: Call, request: Message, turn: Turn) -> None:
-    """Have the controller answer the request of a client."""
+    """Have the controller respond to the request of a client."""
 
     def done(later: Turn, error: int, body: memoryview | None) -> None:
         if body is None:
@@ -97,7 +97,7 @@ class Forwards:
         self._pending_bytes = 0
         self._next = state.first_number
         self._controller = 0
-        """The incarnation of the controller that has last answered a heartbeat."""
+        """The incarnation of the controller that has last responded to a heartbeat."""
 
     def send(
         self,
@@ -133,8 +133,8 @@ class Forwards:
         turn.send(COORDINATOR, message, [pending.body])
 
     def controller_is_heard(self, turn: Turn, incarnation: int) -> None:
-        """This incarnation of the controller has answered a heartbeat, so it can be reached: send
-        it the requests that it may not have received."""
+        """This incarnation of the controller has responded to a heartbeat, so it can be reached:
+        send it the requests that it may not have received."""
         is_new = incarnation != self._controller
         self._controller = incarnation
         for pending in self._pending.values():

@@ -1,4 +1,4 @@
-"""What a broker knows: about itself, the cluster's metadata, and its replicas.
+"""The state of a broker: its identity, the cluster's metadata, and its replicas.
 
 All other files of this package may read it. It has no behaviour: the files that receive news, such
 as `controller_channel.py` and `metadata_updates.py`, write it.
@@ -25,7 +25,7 @@ class BrokerState:
         self.first_number = incarnation << 32
         """The first number for requests to the controller and to other brokers, and for the streams
         that this broker opens to leaders. Each incarnation has a range of its own. Otherwise a late
-        answer to the previous incarnation could be taken for one to this incarnation."""
+        response to the previous incarnation could be taken for one to this incarnation."""
         self.settings = settings
         self.files = files
         self.security = Security()

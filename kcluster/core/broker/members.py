@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Peers:
-    """It implements `Membership`, which the states of leaders use."""
+    """The running processes. This class implements `Membership`, which leaders use."""
 
     def __init__(self, state: BrokerState, controller_restarted: Callable[[Turn], None]) -> None:
         """`controller_restarted` is called when a message shows that the controller's process is a

@@ -26,7 +26,7 @@ from kcluster.core.turn import Turn
 from kcluster.wire import bus
 
 ELECTION_MS: Final = 50
-"""How long an answer waits for the successor of a leader that has failed (REP-9)."""
+"""How long a response waits for the successor of a leader that has failed (REP-9)."""
 
 LISTED_MS: Final = 10_000
 """How long Metadata lists a broker after it was fenced. By then, clients use other leaders."""

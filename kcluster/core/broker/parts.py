@@ -1,4 +1,4 @@
-"""The parts of a broker that the handlers of APIs use."""
+"""The context of a request: the parts of a broker that the handlers of APIs use."""
 
 from __future__ import annotations
 

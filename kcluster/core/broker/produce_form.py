@@ -1,4 +1,4 @@
-"""The bytes that the Produce requests of a connection have in common, and those of their answers.
+"""The bytes that the Produce requests of a connection have in common, and those of their responses.
 
 See `repeated_produce.py`.
 """
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from kcluster.core.log.partition_log import Appended
 
 _NUMBERS: Final = struct.Struct(">qqq")
-"""Base offset, append time and log start offset, which are next to each other in an answer."""
+"""Base offset, append time and log start offset, which are next to each other in a response."""
 _EXAMPLE: Final = 0x0102030405060708, 0x1112131415161718, 0x2122232425262728
 
 
 class ProduceTemplate:
-    """The bytes of a request around its records, and those of its answer around the numbers."""
+    """The bytes of a request around its records, and those of its response around the numbers."""
 
     __slots__ = (
         "_after",
@@ -83,7 +83,7 @@ class ProduceTemplate:
         return ProduceResponse(responses=[topic])
 
     def encode_response(self, correlation_id: int, appended: Appended) -> bytes:
-        """The whole frame of the answer."""
+        """The whole frame of the response."""
         return self._layout.pack(
             self._size,
             correlation_id,
@@ -95,7 +95,7 @@ class ProduceTemplate:
         )
 
     def records_of(self, frame: memoryview) -> memoryview | None:
-        """The records in a frame of this form. None if it has another form."""
+        """The records in a frame of this template. None if it has another template."""
         start, frame_end = self.size_at, len(frame)
         if frame[CLIENT_ID_AT:start] != self.head or frame[KIND] != self.kind:
             return None

@@ -44,7 +44,7 @@ class ProducerIds:
         self._waiting: dict[WaitingRequest, None] = {}
         self._request = state.first_number
         self._outstanding: set[int] = set()
-        """Requests for blocks that are not answered yet. Only the first answer to each is used,
+        """Requests for blocks that have no response yet. Only the first response to each is used,
         because a repeated message would otherwise give ids twice."""
         self._asked_ms = -(1 << 62)
 
@@ -64,7 +64,7 @@ class ProducerIds:
 
     def look(self, turn: Turn) -> None:
         """Request a block if a producer waits, and the last request was `ASK_AGAIN_MS` ago. If two
-        blocks arrive because the first answer was late, the second one is not used."""
+        blocks arrive because the first response was late, the second one is not used."""
         if self._waiting and turn.now_ms - self._asked_ms >= ASK_AGAIN_MS:
             self._asked_ms = turn.now_ms
             self._request += 1

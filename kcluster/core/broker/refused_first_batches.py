@@ -3,7 +3,7 @@
 As in Kafka, a producer that the log does not know may begin with any sequence number, because its
 earlier records may have been deleted. That allows this error, which Kafka has (seed 2401105):
 
-1. A new producer sends several batches without waiting for answers.
+1. A new producer sends several batches without waiting for responses.
 2. The first batch is refused, for example because too few replicas are in sync.
 3. That changes before the broker reads the second batch, which is therefore accepted.
 4. The first batch can then never be written in its place: the producer either gets
@@ -38,7 +38,7 @@ REFUSED_FOR_NOW: Final = frozenset(
 
 PIPELINE_MS: Final = 30_000
 """How long a refused batch is remembered. All batches that were sent with it have arrived by then,
-because clients do not wait longer for an answer."""
+because clients do not wait longer for a response."""
 
 KEPT: Final = 10_000
 """How many refused batches are remembered at most."""

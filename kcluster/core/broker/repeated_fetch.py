@@ -1,13 +1,13 @@
-"""A shorter way for Fetch requests that a connection repeats with another offset.
+"""The fast path for Fetch requests that a connection repeats with another offset.
 
     first request   --> decoded and handled by `fetch.py`   --> `FetchTemplate`: its other bytes
-    later requests  --> the same bytes? --> read --> an encoded answer with other numbers
+    later requests  --> the same bytes? --> read --> an encoded response with other numbers
 
 A consumer that is behind sends the same request again and again, and only the offset and the
-correlation id change. Such a request needs no decoding, and its answer no encoding. Only requests
+correlation id change. Such a request needs no decoding, and its response no encoding. Only requests
 for one partition are served here, and only if there are records to send at once. In every other
-case, `serve` returns False without having answered, and `fetch.py` serves the request. So the rules
-for errors and for waiting are in one place.
+case, `serve` returns False without having responded, and `fetch.py` serves the request. So the
+rules for errors and for waiting are in one place.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 TEMPLATES_MAX: Final = 8
-"""How many forms are remembered for each connection."""
+"""How many templates are remembered for each connection."""
 
 FRAME_BYTES_MAX: Final = 1024
 """Longer requests are not remembered. Clients with ordinary names send none."""
 
 FIRST_VERSION: Final = 5
-"""Answers have no log start offset before this version."""
+"""Responses have no log start offset before this version."""
 
 
 def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
-    """Answer a request if it repeats an earlier one and there are records for it. Returns whether
-    it was answered."""
+    """Respond to a request if it repeats an earlier one and there are records for it. Returns
+    whether it got a response."""
     if connection.calls:
         return False
     for template in connection.fetch_templates:
@@ -86,7 +86,7 @@ def remember(
     version: int,
     request: FetchRequest,
 ) -> None:
-    """Remember the form of a request, if it is new and later ones can be served here."""
+    """Remember the template of a request, if it is new and later ones can be served here."""
     if (
         version < FIRST_VERSION
         or len(frame) > FRAME_BYTES_MAX

@@ -1,11 +1,11 @@
-"""A shorter way for Produce requests that a connection repeats with other records.
+"""The fast path for Produce requests that a connection repeats with other records.
 
     first request   --> decoded and handled by `produce.py` --> `ProduceTemplate`: its other bytes
-    later requests  --> the same bytes? --> append --> an encoded answer with other numbers
+    later requests  --> the same bytes? --> append --> an encoded response with other numbers
 
 Most requests of a producer differ from an earlier one only in the correlation id and the records.
-Such a request needs no decoding, and its answer no encoding, which is a third of the processor time
-of a small request. Only requests with one batch and acks=all are served here, and only if they
+Such a request needs no decoding, and its response no encoding, which is a third of the processor
+time of a small request. Only requests with one batch and acks=all are served here, and only if they
 succeed. In every other case, `serve` returns False without having changed anything, and
 `produce.py` serves the request. So the rules for errors are in one place. While quotas, for
 example, apply to all requests, `serve_on_fast_path` in `requests.py` does not call it.
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Part, Turn
 
 TEMPLATES_MAX: Final = 8
-"""How many forms are remembered for each connection."""
+"""How many templates are remembered for each connection."""
 
 HEAD_BYTES_MAX: Final = 1024
 """Requests with more bytes before their records are not remembered. Clients with ordinary names
@@ -80,7 +80,7 @@ class FastProduce(Waiter):
         self._refuse(turn, ErrorCode.REQUEST_TIMED_OUT)
 
     def _refuse(self, turn: Turn, error: ErrorCode) -> None:
-        """Let `produce.py` answer with an error."""
+        """Let `produce.py` respond with an error."""
         self.parts = []
         calls = self.connection.calls
         if self in calls:
@@ -129,8 +129,8 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
 def remember(
     connection: Connection, frame: memoryview, version: int, request: ProduceRequest
 ) -> None:
-    """Remember the form of a request that was accepted, if it is new and later ones can be served
-    here."""
+    """Remember the template of a request that was accepted, if it is new and later ones can be
+    served here."""
     if (
         version < FIRST_VERSION
         or request.acks != produce.ALL

@@ -1,7 +1,7 @@
 """Lets requests of clients fail on demand: see `RequestFault` in `kcluster/wire/request_fault.py`.
 
     request -> RequestFaults.begin -> refused, late or ignored: no handler sees it, or only later
-                                  `-> handler -> response -> FaultyAnswer: an error, late, or none
+                                  `-> handler -> response -> FaultyResponse: an error, late, or none
 
 A broker imports this module when it gets its first fault of this kind. While it has one, all
 requests take the general way through `requests.py`.
@@ -45,7 +45,7 @@ _READING: Final = frozenset({
 
 
 class Late(Waiter):
-    """A request or an answer that waits until its delay is over, or until its fault is healed."""
+    """A request or a response that waits until its delay is over, or until its fault is healed."""
 
     faults: RequestFaults
     number: int
@@ -58,14 +58,14 @@ class Late(Waiter):
 
 
 class FaultyResponse:
-    """What happens to the answer of a request that takes effect."""
+    """What happens to the response of a request that takes effect."""
 
     def __init__(self, faults: RequestFaults, number: int, fault: RequestFault) -> None:
         self._faults = faults
         self._number = number
         self._fault = fault
         self.refused: Message | None = None
-        """The answer for those topics of the request that the handler did not get."""
+        """The response for those topics of the request that the handler did not get."""
 
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """The response with the error. None when nothing is sent now."""

@@ -1,7 +1,7 @@
 """Decodes requests of clients, and calls their handlers.
 
-    frame -> header -> decode -> handler -> response: answered now
-                                        `-> None: the `Call` is answered in a later turn
+    frame -> header -> decode -> handler -> response: sent now
+                                        `-> None: the `Call` gets a response in a later turn
 
 Malformed bytes close the connection. So does a request in a version that is not supported, except
 for ApiVersions, whose response lists the supported versions (KIP-511).
@@ -32,11 +32,12 @@ if TYPE_CHECKING:
 def serve_on_fast_path(
     broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn
 ) -> bool:
-    """Serve a request the short way if it repeats an earlier one of its connection. Returns whether
-    it was served.
+    """Serve a request on the fast path if it repeats an earlier one of its connection. Returns
+    whether it was served.
 
-    The short way is closed while anything in `serve` looks at each request before its handler does.
-    So what is added there belongs in this condition, too. Rights do not: see `rights/rights.py`.
+    The fast path is closed while anything in `serve` looks at each request before its handler does.
+    So what is added there belongs in this condition, too. Authorization does not: see
+    `rights/rights.py`.
     """
     if broker.quotas.is_active or broker.request_faults is not None:
         return False
@@ -84,7 +85,7 @@ def serve(
             )
         else:
             # An ApiVersions request in an unknown version. Its body cannot be decoded, and the
-            # answer does not depend on it.
+            # response does not depend on it.
             message = api.request()
     except TooManyElementsError as error:
         if objects + error.missing <= LIMITS.request_objects:

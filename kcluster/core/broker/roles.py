@@ -7,9 +7,9 @@
 
 A change may concern thousands of partitions, for example when a broker fails. It is then applied in
 many turns, `PARTITIONS_PER_TURN` in each, so that requests and heartbeats are served in between.
-The metadata (`BrokerState.image`) has the whole change at once. Until a partition's turn has come, the
-broker behaves as if the change had not arrived yet: it answers requests for a new partition with
-NOT_LEADER_OR_FOLLOWER, and keeps its role in an old one in the old leader epoch, which other
+The metadata (`BrokerState.image`) has the whole change at once. Until a partition's turn has come,
+the broker behaves as if the change had not arrived yet: it responds to requests for a new partition
+with NOT_LEADER_OR_FOLLOWER, and keeps its role in an old one in the old leader epoch, which other
 brokers fence. When all partitions are done, it reports to the controller that the metadata is
 applied (`BrokerState.applied_offset`).
 """

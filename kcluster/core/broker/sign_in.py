@@ -1,13 +1,13 @@
-"""Lets only those clients through that have signed in (SASL).
+"""Authenticates clients with SASL, and lets no other client through.
 
-    ApiVersions?  SaslHandshake  SaslAuthenticate ...                     the client has signed in
+    ApiVersions?  SaslHandshake  SaslAuthenticate ...                     authenticated
                        `---------- tokens without headers, after version 0 ----------^
 
 Any other request closes the connection. In place of a token, it first gets an error.
 
-A broker imports this module when its cluster has SASL mechanisms. Each connection has a `Authentication`
-then, until its client has signed in for good. With `connections.max.reauth.ms`, the client has to
-sign in again on the same connection (KIP-368).
+A broker imports this module when its cluster has SASL mechanisms. Each connection has an
+`Authentication` then, until its client has authenticated for good. With
+`connections.max.reauth.ms`, the client has to authenticate again on the same connection (KIP-368).
 
 Sources: KIP-43, KIP-152, KIP-306, KIP-368; `SaslServerAuthenticator` and `KafkaChannel`.
 """
@@ -55,8 +55,8 @@ if TYPE_CHECKING:
 _SCRAM: Final = {mechanism.title: mechanism for mechanism in ScramMechanism}
 
 VERSIONS_MAX: Final = 3
-"""How many ApiVersions requests a client may send before it signs in. It needs a second one when it
-is newer than the broker (KIP-511)."""
+"""How many ApiVersions requests a client may send before it authenticates. It needs a second one
+when it is newer than the broker (KIP-511)."""
 
 OBJECTS_MAX: Final = 100
 """How many array elements and tagged fields a request may have that comes in place of a token."""
@@ -182,7 +182,7 @@ class CheckEnded(Timer):
 
 
 class Authentication:
-    """The sign-in of one connection. It is a `Gate`."""
+    """The authentication of one connection. It is a `Gate`."""
 
     __slots__ = (
         "_begun_ms", "_ends_ms", "_exchange", "_held", "_mechanism", "_stage", "_versions",
@@ -199,11 +199,11 @@ class Authentication:
         self._held: list[memoryview] = []
         """Requests that have arrived during a check. The TCP server limits their number."""
         self._mechanism = ""
-        """With which the client has signed in, or tries to."""
+        """With which the client has authenticated, or tries to."""
         self._begun_ms: int | None = None
-        """When the client has last begun to sign in again."""
+        """When the client has last begun to authenticate again."""
         self._ends_ms: int | None = None
-        """The end of the session. None before the client has signed in."""
+        """The end of the session. None before the client has authenticated."""
 
     # --- requests ---------------------------------------------------------------------------
 
@@ -238,9 +238,9 @@ class Authentication:
         return may_pass
 
     def _refuse(self, frame: memoryview, turn: Turn) -> bool:
-        """Answer a request that has come in place of a token with ILLEGAL_SASL_STATE. KafkaJS and
-        others go on like that when their token for OAUTHBEARER was refused. Returns False, without
-        an answer, if the request is malformed."""
+        """Respond to a request that has come in place of a token with ILLEGAL_SASL_STATE. KafkaJS
+        and others go on like that when their token for OAUTHBEARER was refused. Returns False,
+        without a response, if the request is malformed."""
         connections = self.shared.connections
         try:
             header, position = parse_request_header(frame)
@@ -315,7 +315,7 @@ class Authentication:
     # --- outcomes ---------------------------------------------------------------------------
 
     def _evaluate(self, token: bytes, turn: Turn) -> StepResult:
-        # The TCP server applies this limit only until the first sign-in of a connection.
+        # The TCP server applies this limit only until the first authentication of a connection.
         if 0 <= self.shared.state.settings.int("sasl.server.max.receive.size") < len(token):
             return Rejected(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
         if self._exchange is None:
@@ -335,7 +335,7 @@ class Authentication:
             self.shared.serve(connection, frame, turn)
 
     def _take(self, result: StepResult, turn: Turn, reply: Reply, refuse: Refuse) -> None:
-        """Act on what the mechanism has answered."""
+        """Act on what the mechanism has returned."""
         connection = self.connection
         if (
             self._ends_ms is not None
@@ -359,8 +359,8 @@ class Authentication:
                     self._stage = Stage.AUTHENTICATED
                     self._ends_ms = turn.now_ms + lifetime_ms
                 reply(turn, token, lifetime_ms or 0)
-                # All earlier requests are answered, so this reply is sent now, if the client is
-                # still there.
+                # All earlier requests have their responses, so this reply is sent now, if the
+                # client is still there.
                 if turn.replies and turn.replies[-1].connection == connection.number:
                     turn.replies[-1].is_authenticated = True
             case _:

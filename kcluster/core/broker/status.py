@@ -1,4 +1,4 @@
-"""Answers status requests: the broker's replicas, traffic counters, connections and metadata.
+"""Responds to status requests: the broker's replicas, traffic counters, connections and metadata.
 
 A process on the bus can request them once, or watch them and receive every change.
 """
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
     from kcluster.core.broker.transactions import Transactions
 
 CONNECTIONS_MAX: Final = 1_000
-"""How many connections an answer describes."""
+"""How many connections a response describes."""
 
 OPEN_MS: Final = 1_000
 """Transactions are described when they have been open for longer than this."""
 
 TRANSACTIONS_MAX: Final = 100
-"""How many open transactions an answer describes: those that have been open the longest."""
+"""How many open transactions a response describes: those that have been open the longest."""
 
 MS_PER_REPLICA: Final = 1
 REPLICAS_MS_MAX: Final = 2_000

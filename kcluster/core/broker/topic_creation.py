@@ -36,7 +36,7 @@ def create_topics(
     then: Then,
     client_id: str | None = None,
 ) -> None:
-    """Have the controller create topics, and call `then` with its answer in a later turn."""
+    """Have the controller create topics, and call `then` with its response in a later turn."""
 
     def done(later: Turn, error: int, body: memoryview | None) -> None:
         results = [] if body is None else decode(CreateTopicsResponse, body, VERSION).topics

@@ -3,9 +3,9 @@
     request --> is it the first one of the transaction in a partition?
                   | no                    | yes: ask the coordinator (`verification.py`)
                   v                       v
-                append <-- the answer, or the error for this partition
+                append <-- the response, or the error for this partition
 
-From Produce 12 on, the question also adds the partition to the transaction.
+From Produce 12 on, the request also adds the partition to the transaction.
 
 Clients have several requests in flight. While one waits, those behind it from the same producer
 wait as well, so that all are appended in the order of their arrival. (Kafka serves one request of a
@@ -42,7 +42,7 @@ ADDING_VERSION = 12
 transaction (version 2 of the protocol, KIP-890)."""
 
 Append = Callable[["Turn", dict[TopicPartition, ApiError]], object]
-"""(turn, refused): appends the batches of a request and answers it. `refused` has the errors of
+"""(turn, refused): appends the batches of a request and responds to it. `refused` has the errors of
 partitions whose batches must not be appended."""
 
 Key = tuple[str, Producer]
@@ -169,7 +169,7 @@ class TransactionalProduce:
         self._verification.verify(turn, id, producer, partitions, responded, adds=adds)
 
     def _refuse(self, key: Key, errors: dict[TopicPartition, ErrorCode]) -> None:
-        """Note the errors for all requests that wait now. Later ones lead to a new question."""
+        """Note the errors for all requests that wait now. Later ones lead to a new request."""
         for waiting in self._waiting[key]:
             waiting.errors |= errors
 

@@ -1,6 +1,6 @@
 """Requests of transactional producers, which wait while their transactional id is busy.
 
-    request --> is it the first one of its id? --> shard of the id --> answer
+    request --> is it the first one of its id? --> shard of the id --> response
                   | no                               | CONCURRENT_TRANSACTIONS
                   `-> waits for the others           `-> waits until the id is idle, is tried again
 
@@ -48,12 +48,12 @@ class TryAgain(Timer, msgspec.Struct):
 
 
 class TransactionalRequest(Waiter):
-    """A request for a transactional id, until it is answered."""
+    """A request for a transactional id, until it gets a response."""
 
     _all: TransactionalRequests
     _id: str
     _queue: deque[TransactionalRequest]
-    """All requests for this id that are not answered yet."""
+    """All requests for this id that have no response yet."""
     _act: Act
     _respond: Respond
     _until_ms: int
@@ -108,7 +108,7 @@ class TransactionalRequest(Waiter):
 
 
 class TransactionalRequests:
-    """All such requests of a broker that are not answered yet."""
+    """All such requests of a broker that have no response yet."""
 
     def __init__(self, transactions: Transactions, deadlines: Deadlines) -> None:
         self.transactions = transactions

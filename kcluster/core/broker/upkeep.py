@@ -212,8 +212,8 @@ class Upkeep:
         turn.send(received.source, response)
 
     def clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
-        """Do at once what is due at the new time, and then answer. The supervisor repeats its
-        message until it has the answer."""
+        """Do at once what is due at the new time, and then respond. The supervisor repeats its
+        message until it has the response."""
         if self._state.is_closing or turn.clock.ahead_ms < message.ahead_ms:
             return
         if self._due is None or self._due.message != message:

@@ -2,11 +2,11 @@
 
     leader      guard in the log --AddPartitionsToTxn--> coordinator: are the partitions in it?
     marker      removes the guard
-    leader      answer, and the guard still stands: batches may be appended until the marker
+    leader      response, and the guard still stands: batches may be appended until the marker
 
-Without the question, a batch that arrives after the end of its transaction would open another one,
+Without the request, a batch that arrives after the end of its transaction would open another one,
 which nobody ends: consumers with read_committed would read no further (KAFKA-12671). Without the
-guard, the same could happen when the marker arrives before the answer (KAFKA-14884).
+guard, the same could happen when the marker arrives before the response (KAFKA-14884).
 
 Sources: KIP-890, Kafka's AddPartitionsToTxnManager and VerificationGuard.
 """
@@ -131,7 +131,7 @@ class Verification:
     def _conclude(
         self, tp: TopicPartition, producer_id: int, guard: Guard, error: ErrorCode
     ) -> ErrorCode:
-        """The result for a partition, from the coordinator's answer and the guard."""
+        """The result for a partition, from the coordinator's response and the guard."""
         replica = self._state.replicas.get(tp)
         guards = replica.log.producers.transactions.guards if replica is not None else {}
         stands = guards.get(producer_id) is guard
@@ -139,7 +139,7 @@ class Verification:
             del guards[producer_id]
         elif not error and not stands:
             # The transaction has ended, or the log was truncated. When the client repeats its
-            # request, the answer is certain.
+            # request, the result is certain.
             return ErrorCode.CONCURRENT_TRANSACTIONS
         elif not error:
             guard.is_verified = True

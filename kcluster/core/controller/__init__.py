@@ -6,5 +6,5 @@ Begin with `controller.py`: `ControllerCore` receives all events and passes them
     partitions, election, last_resort   which partitions a change affects; ISR and leader of one
     topics, placement, reassignment     new topics, and which brokers hold their partitions
     configs, apis/                      settings, and one file for each API
-    decision, outbox                    records of a decision; answers when these are committed
+    decision, outbox                    records of a decision; responses when these are committed
 """

@@ -173,7 +173,7 @@ class Brokers:
         known = self.image.brokers.get(id)
         session = self.sessions.get(id)
         if known is not None and known.incarnation == message.incarnation:
-            # The first answer was lost, or the controller needs the ends of its logs. The broker
+            # The first response was lost, or the controller needs the ends of its logs. The broker
             # keeps its epoch.
             if session is None or session.incarnation != message.incarnation:
                 session = self._open_session(decision, known.broker_epoch, message)

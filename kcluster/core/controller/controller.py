@@ -1,15 +1,15 @@
-"""The state machine of the controller: receives messages, decides, and answers.
+"""The state machine of the controller: receives messages, decides, and responds.
 
     message --> decision: records --replay--> image (the next decision sees it)
                              |
                              v append                     Synced
                        metadata log  ------------------------------> committed
                                                                         |
-      metadata changes to the brokers, then the answers that waited <---'
+      metadata changes to the brokers, then the responses that waited <---'
 
-An answer is sent only when the records that it depends on are on disk (REP-7). To ensure that, it
-waits until the metadata log is committed up to the end that it had when the answer was made. So an
-answer may also wait for records of other decisions.
+A response is sent only when the records that it depends on are on disk (REP-7). To ensure that, it
+waits until the metadata log is committed up to the end that it had when the response was made. So a
+response may also wait for records of other decisions.
 
 This file routes messages and timers. `brokers.py`, `partitions.py` and `apis/` make the
 decisions, and `outbox.py` sends the results.
@@ -366,7 +366,7 @@ class ControllerCore:
             return
         response = responses.response(event.source_epoch, number)
         if response is not None:
-            # The broker repeats the request, so the answer may have been lost.
+            # The broker repeats the request, so the response may have been lost.
             self.outbox.respond(event.source, bus.Forwarded(number), [response])
             return
         if self.is_frozen and message.api_key in (ELECT_LEADERS, ALTER_PARTITION_REASSIGNMENTS):

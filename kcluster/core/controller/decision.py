@@ -1,8 +1,8 @@
 """One decision of the controller: a list of metadata records.
 
 `add` also applies each record to the metadata at once, so that the rest of the decision sees it.
-All records of a decision are then written as one batch of the metadata log, and its answer is sent
-when that batch is on disk (REP-7).
+All records of a decision are then written as one batch of the metadata log, and its response is
+sent when that batch is on disk (REP-7).
 
 Records cannot be taken back. So code must check everything before it adds the first one.
 """

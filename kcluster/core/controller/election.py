@@ -10,7 +10,7 @@ and determines the new state in this order:
        ELR is empty. A replica that has lost data moves to `last_known_elr`.
     3  Leader: it stays while it is in the ISR. Otherwise it is the first replica that can lead,
        from the ISR, then from the ELR, then, if the topic allows unclean election, from all. When
-       none of these can lead, the last resort follows (see below).
+       none of these can lead, unclean recovery follows (see below).
     4  Epochs: `leader_epoch` rises with every change of the leader, also to none. It also rises
        when a replica is removed, so that its earlier messages do not count if it is added again.
        `partition_epoch` rises with every change.
@@ -19,7 +19,7 @@ The ISR may become empty. Its last member is then in the ELR, as in Kafka with
 eligible.leader.replicas.version=1. So the rule of older Kafka versions, that the last member stays
 in the ISR when its broker fails, is not needed, and a fenced broker is in no ISR.
 
-Last resort: ISR and ELR are both empty only when all their members have lost data. Then
+Unclean recovery: ISR and ELR are both empty only when all their members have lost data. Then
 `last_resort.py` chooses the leader, and `recovering` says that records may be missing. If
 min.insync.replicas is above 1, the others stay in `last_known_elr`: until the high watermark can
 move again, they may have records that the leader loses next.

@@ -1,15 +1,16 @@
-"""Sends metadata changes to the brokers, and then the answers that depend on them.
+"""Sends metadata changes to the brokers, and then the responses that depend on them.
 
-    answer() --> waits until its records are committed --> is sent
-                     `-- an answer to a forwarded request also waits until all unfenced brokers have
-                         applied the change, or for FORWARD_WAIT_MS (REP-10). So a client that has
-                         created a topic finds it at every broker.
+    a response --> waits until its records are committed --> is sent
+                   `-- a response to a forwarded request also waits until all unfenced brokers have
+                       applied the change, or for FORWARD_WAIT_MS (REP-10). So a client that has
+                       created a topic finds it at every broker.
 
 Each broker receives the changes since the last ones that were sent to it. If a message was lost,
 the broker's next heartbeat shows which changes it lacks. They are sent again as long as the
 controller has them in memory; otherwise the broker receives the complete metadata.
 
-Answers that contain the metadata (`Registered`, `Image`) have what is committed when they are sent.
+Responses that contain the metadata (`Registered`, `Image`) have what is committed when they are
+sent.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from kcluster.wire import bus, monitoring
 from kcluster.wire.clock_moves import ClockMoved
 
 FORWARD_WAIT_MS = 1000
-"""How long an answer waits until the brokers have applied the change (REP-10)."""
+"""How long a response waits until the brokers have applied the change (REP-10)."""
 
 RESEND_AFTER_MS = 100
 """Changes are sent to a broker again only when the last message to it is older than this. It may
@@ -37,11 +38,11 @@ still be under way otherwise."""
 
 
 class ForwardTimer(Timer):
-    """An answer may have waited for the brokers for `FORWARD_WAIT_MS`."""
+    """A response may have waited for the brokers for `FORWARD_WAIT_MS`."""
 
 
 class PendingResponse(msgspec.Struct):
-    """An answer that is sent when the metadata log is committed up to `offset` (exclusive)."""
+    """A response that is sent when the metadata log is committed up to `offset` (exclusive)."""
 
     offset: int
     target: int
@@ -50,7 +51,7 @@ class PendingResponse(msgspec.Struct):
 
 
 class UnappliedResponse(msgspec.Struct):
-    """An answer whose records are committed, but not yet applied by all brokers."""
+    """A response whose records are committed, but not yet applied by all brokers."""
 
     pending: PendingResponse
     deadline_ms: int
@@ -72,7 +73,7 @@ class Outbox:
         """Send a message when everything that has been decided so far is committed.
 
         If the disk does not respond and too many messages wait, this one is dropped. Senders repeat
-        their requests when they receive no answer."""
+        their requests when they receive no response."""
         if len(self.pending) < LIMITS.purgatory_requests:
             self.pending.append(PendingResponse(self.log.end_offset, target, message, payload))
 
@@ -115,7 +116,7 @@ class Outbox:
                 turn.send(pending.target, message, pending.payload)
 
     def _release_applied(self, turn: Turn) -> None:
-        """Send the answers whose changes all unfenced brokers have applied, and those that have
+        """Send the responses whose changes all unfenced brokers have applied, and those that have
         waited long enough, in order."""
         if not self._unapplied:
             return

@@ -61,9 +61,9 @@ class Partitions:
         self._reports: dict[int, dict[PartitionKey, LogEnd]] = {}
         """For each broker, the ends of its logs, as it reported them when it registered."""
         self.is_expected: Callable[[int], bool] = lambda _: False
-        """Whether a broker is running or starting, so that the last resort waits for it."""
+        """Whether a broker is running or starting, so that unclean recovery waits for it."""
         self._lost = {_key(state) for _, state in self._states() if _has_lost_all(state)}
-        """Partitions that need the last resort. Some of them may have a leader again."""
+        """Partitions that need unclean recovery. Some of them may have a leader again."""
         self.returned: set[int] = set()
         """Preferred leaders that are in sync again, and whose return is not scheduled yet."""
 
@@ -111,7 +111,7 @@ class Partitions:
         )
 
     def unreported(self) -> set[int]:
-        """Brokers that have to report the ends of their logs, which the last resort needs."""
+        """Brokers that have to report the ends of their logs, which unclean recovery needs."""
         unreported: set[int] = set()
         for topic_id, partition in sorted(self._lost):
             topic = self.image.topic_by_id(topic_id)
@@ -132,7 +132,7 @@ class Partitions:
                 if state.leader in brokers:
                     self._step(decision, topic, state, state.isr, cause, resigned=state.leader)
             elif state.leader == NO_LEADER or any(id in brokers for id in state.isr):
-                # Where there is no leader, the last resort may have waited for one of `brokers`.
+                # Where there is no leader, unclean recovery may have waited for one of `brokers`.
                 isr = [id for id in state.isr if id not in brokers]
                 self._step(decision, topic, state, isr, cause)
 

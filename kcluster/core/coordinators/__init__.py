@@ -5,7 +5,7 @@ coordinates it. Begin with `shard.py`.
 
     placement      which partition an id belongs to
     shard          one partition for as long as this broker leads it: loads the state, lets requests
-                   wait, appends decisions, and answers when they are committed
+                   wait, appends decisions, and responds when they are committed
     loading        reads the log of a shard in parts
     groups/        the groups and committed offsets of a partition of `__consumer_offsets`
     transactions/  the transactional ids of a partition of `__transaction_state`

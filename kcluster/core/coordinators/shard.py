@@ -2,7 +2,7 @@
 
 A coordinator keeps the state of many ids, such as groups, in a compacted topic. The leader of an
 id's partition decides about it. `Shard` does what all coordinators need: it loads the state from
-the log, lets requests wait meanwhile, appends decisions, and answers when they are committed. A
+the log, lets requests wait meanwhile, appends decisions, and responds when they are committed. A
 subclass for each coordinator has the state itself: see `groups/shard.py`.
 
     loading --(log read to its end, all of it committed)--> active --(leadership ends)--> closed
@@ -12,8 +12,8 @@ subclass for each coordinator has the state itself: see `groups/shard.py`.
                                           COORDINATOR_NOT_AVAILABLE
 
 A decision becomes records, which are applied when they are appended, so that the next decision sees
-them. Its answer is sent when they are committed (REP-7). If an append fails, the log goes offline,
-and the shard is closed. So no later decision can depend on records that were not written.
+them. Its response is sent when they are committed (REP-7). If an append fails, the log goes
+offline, and the shard is closed. So no later decision can depend on records that were not written.
 
 After the log is read (`loading.py`), the shard waits until the high watermark has reached the log
 end that it began with, because records above it may still be lost.
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 LOAD_WAIT_MS: Final = 2000
 """How long a request waits while its shard is loaded. This is longer than loading usually takes,
-and shorter than clients wait for an answer."""
+and shorter than clients wait for a response."""
 
 Done = Callable[[Turn, ErrorCode], None]
 """Called once with the result of an append: NONE when it is committed."""
@@ -103,7 +103,7 @@ class WaitingForLoad(Waiter):
 
 
 class CommitTimeout(Waiter):
-    """Limits how long an answer waits until its records are committed."""
+    """Limits how long a response waits until its records are committed."""
 
     done: Done | None
 
@@ -132,7 +132,7 @@ class Shard(ABC):
     @property
     @abstractmethod
     def commit_timeout_ms(self) -> int:
-        """How long an answer waits until its records are committed."""
+        """How long a response waits until its records are committed."""
 
     @abstractmethod
     def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:

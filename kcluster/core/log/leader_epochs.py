@@ -11,8 +11,8 @@ it, because it begins after the log end. Without it, a damaged entry could make 
 a wrong offset.
 
 Truncation follows these entries and nothing else (INV-8). A follower sends the epoch of its last
-batch to the leader, and the answer shows where the two logs differ. Epochs and start offsets are
-strictly ascending. Epochs without records are kept, because a leader must be able to answer that
+batch to the leader, and the response shows where the two logs differ. Epochs and start offsets are
+strictly ascending. Epochs without records are kept, because a leader must be able to say that
 such an epoch ended where it began (KAFKA-7415).
 
 Sources: KIP-101, KIP-279; Kafka's LeaderEpochFileCache.
@@ -81,7 +81,7 @@ class LeaderEpochs:
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
         """(largest epoch <= `epoch`, its exclusive end), or (-1, -1) if all epochs are larger.
 
-        The latest epoch ends at the log end. It is also the answer for a larger, unknown `epoch`:
+        The latest epoch ends at the log end. It is also the result for a larger, unknown `epoch`:
         after (-1, -1), a follower would remove its whole log (KIP-279).
         """
         number = bisect_right(self.epochs, epoch) - 1
@@ -92,7 +92,8 @@ class LeaderEpochs:
         return self.epochs[number], end
 
     def end_offset_for_client(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Like `end_offset_for`, but as Kafka answers clients (LeaderEpochFileCache.endOffsetFor).
+        """Like `end_offset_for`, but as Kafka responds to clients
+        (LeaderEpochFileCache.endOffsetFor).
 
         An epoch before the first entry ended where that entry begins. So a consumer whose last
         record was deleted continues there. An unknown larger epoch gives (-1, -1).

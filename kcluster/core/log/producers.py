@@ -1,8 +1,8 @@
 """The last batches of each producer, so that a repeated batch is recognized and not appended again.
 
 For each producer id, the log remembers the epoch and the last five batches, as Kafka does: a client
-has at most five requests in flight, and may repeat any of them. A repeated batch is answered with
-the offsets of the original.
+has at most five requests in flight, and may repeat any of them. A repeated batch gets a response
+with the offsets of the original.
 
 This state follows from the log alone (INV-14). Leaders and followers update it from the batches
 they append. Truncation and recovery compute it from the newest snapshot and the batches after it. A

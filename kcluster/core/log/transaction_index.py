@@ -4,7 +4,7 @@
                              offset of the marker (8), last stable offset after the marker (8)
 
 Consumers skip the records of aborted transactions. Fetch therefore lists those that overlap its
-answer (TXN-4). A transaction without records needs no entry.
+response (TXN-4). A transaction without records needs no entry.
 
 The index of the active segment is in memory. Its file is written when the segment is sealed, and at
 a clean shutdown, and only if there are entries. Unlike the other indexes, it cannot be rebuilt from

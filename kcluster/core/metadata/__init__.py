@@ -6,7 +6,7 @@ Begin with `records.py`, the changes that are stored, and `image.py`, which repl
     segments           the files of the log, and how it recognizes damage
     snapshot           the file format of a snapshot
     restored           lets the metadata continue after `kcluster snapshot restore`
-    answers            the controller's answers to requests that brokers may repeat
+    answers            the controller's responses to requests that brokers may repeat
     features, quotas   the supported features; which quota applies to a client
     topic_names        Kafka's rules for topic names
 """

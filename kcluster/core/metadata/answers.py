@@ -1,12 +1,12 @@
-"""The answers to requests that brokers have forwarded to the controller.
+"""The responses to requests that brokers have forwarded to the controller.
 
-A broker repeats a forwarded request when the controller has restarted, or when the answer may be
+A broker repeats a forwarded request when the controller has restarted, or when the response may be
 lost. The controller must not carry it out twice: it could delete a new topic that has the name of
 the deleted one, or refuse to create a topic because the first attempt has created it. So it keeps
-each answer until the broker waits for it no more, and gives it again.
+each response until the broker waits for it no more, and gives it again.
 
-The answer to a request that has changed the metadata is itself a metadata record, in the same batch
-as the change. So a restarted controller has either both or neither.
+The response to a request that has changed the metadata is itself a metadata record, in the same
+batch as the change. So a restarted controller has either both or neither.
 """
 
 from __future__ import annotations
@@ -16,30 +16,30 @@ from typing import Final
 import msgspec
 
 RESPONSES_KEPT: Final = 1000
-"""How many answers are kept for one broker. Beyond that the oldest are forgotten, and their
+"""How many responses are kept for one broker. Beyond that the oldest are forgotten, and their
 requests are ignored if they arrive again."""
 
 
 class KeptResponses(msgspec.Struct):
-    """The answers to the requests of one broker."""
+    """The responses to the requests of one broker."""
 
     incarnation: int = 0
-    """The incarnation that has sent the requests. The answers for earlier ones are forgotten."""
+    """The incarnation that has sent the requests. The responses for earlier ones are forgotten."""
     first_open: int = 0
     """All requests with lower numbers have ended, and are ignored if they arrive again."""
     responses: dict[int, bytes] = msgspec.field(default_factory=dict)
     """The encoded response to each request, by its number."""
 
     def has_ended(self, incarnation: int, number: int) -> bool:
-        """Whether the broker no longer waits for an answer to this request."""
+        """Whether the broker no longer waits for a response to this request."""
         return (incarnation, number) < (self.incarnation, self.first_open)
 
     def response(self, incarnation: int, number: int) -> bytes | None:
-        """The response to this request; None if it was not answered yet."""
+        """The response to this request; None if it has no response yet."""
         return self.responses.get(number) if incarnation == self.incarnation else None
 
     def keep(self, incarnation: int, number: int, first_open: int, response: bytes) -> None:
-        """Add an answer. The broker has said that it waits for none to a request below
+        """Add a response. The broker has said that it waits for none to a request below
         `first_open`."""
         if self.has_ended(incarnation, number):
             return

@@ -23,7 +23,8 @@ class ScramMechanism(IntEnum):
 
 
 class ScramCredential(msgspec.Struct, frozen=True):
-    """Whoever has it can guess passwords, and can pretend to be a broker, but cannot sign in."""
+    """Whoever has it can guess passwords, and can pretend to be a broker, but cannot
+    authenticate."""
 
     salt: bytes
     stored_key: bytes

@@ -76,8 +76,8 @@ class ClusterImage:
         """Transactional producers with a lower id are fenced (`ProducersFenced`)."""
         self.clock = REAL_TIME
         self.responses: dict[int, KeptResponses] = {}
-        """The answers to forwarded requests that have changed the metadata, by broker id. Only the
-        controller needs them, so brokers have none."""
+        """The responses to forwarded requests that have changed the metadata, by broker id. Only
+        the controller needs them, so brokers have none."""
         self.next_offset = 0
         """Exclusive end of the replayed records. The caller of `replay` sets it."""
 

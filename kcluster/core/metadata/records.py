@@ -194,8 +194,8 @@ class FeatureChanged(msgspec.Struct, frozen=True, tag=True):
 
 
 class RequestAnswered(msgspec.Struct, frozen=True, tag=True):
-    """The answer to a forwarded request that has changed the metadata. It is the last record of the
-    decision. `answers.py` says what it is for, and what the fields mean."""
+    """The response to a forwarded request that has changed the metadata. It is the last record of
+    the decision. `answers.py` says what it is for, and what the fields mean."""
 
     broker_id: int
     incarnation: int

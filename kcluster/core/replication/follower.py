@@ -12,9 +12,9 @@ truncates at its own high watermark (INV-8), but asks the leader where an epoch 
 truncates to the lower of that offset and its own end of the epoch, and asks again until both agree.
 
 An `Ack` is sent when the bytes are written (with `flush.messages=1`: synced). Each leader gets one
-message per turn. Lost messages are made up for by sending again: an `Open` without an answer is
+message per turn. Lost messages are made up for by sending again: an `Open` without a response is
 repeated with a new stream id. On an idle stream, the follower sends its position from time to time;
-if the leader has closed that stream, it answers with `Refuse`.
+if the leader has closed that stream, it responds with `Refuse`.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from kcluster.core.replication.replica import Replica
 
 OPEN_RETRY_MS: Final = 500
-"""How long to wait for an answer to `Open` before it is sent again."""
+"""How long to wait for a response to `Open` before it is sent again."""
 
 IDLE_MS: Final = 5000
 """When nothing was pushed on a stream for this time, the follower sends its position again. Streams
@@ -56,7 +56,7 @@ ENTRIES_PER_OPEN: Final = 1000
 
 
 class OpenRetryDue(Timer, msgspec.Struct):
-    """Timer event: send `Open` again for streams that were refused or got no answer."""
+    """Timer event: send `Open` again for streams that were refused or got no response."""
 
 
 class IncomingStreams:

@@ -1,7 +1,7 @@
 """The state of a partition's leader during one leader epoch: positions, high watermark and ISR.
 
     committed ISR       granted by the controller
-    proposed ISR        requested from the controller, and not answered yet
+    proposed ISR        requested from the controller, and without a response yet
     maximal ISR         the union of both: the high watermark waits for these replicas (KIP-497)
 
     positions --> high watermark --> waiting requests
@@ -46,17 +46,17 @@ JOINED_BYTES: Final = 512 << 10
 with more frames."""
 
 RETRY_MS: Final = 1000
-"""How long the leader waits for an answer to AlterPartition before it sends the request again."""
+"""How long the leader waits for a response to AlterPartition before it sends the request again."""
 
 UNCLEAR_RETRY_MS: Final = 5000
-"""The same after an answer that does not tell whether the change was made."""
+"""The same after a response that does not tell whether the change was made."""
 
 REFUSED_PAUSE_MS: Final = 500
 """How long the leader proposes no other change after a refusal."""
 
 
 class Membership(Protocol):
-    """What a leader needs to know about other brokers. All answers come from one image."""
+    """What a leader needs to know about other brokers. All values come from one image."""
 
     def epoch_of(self, broker_id: int, incarnation: int) -> int:
         """The broker epoch, if this incarnation is registered, unfenced and not shutting down;
@@ -272,7 +272,7 @@ class LeaderState:
         return True
 
     def change_to_send(self, now_ms: int) -> IsrChange | None:
-        """The request for the proposed ISR, if it is new or its answer is overdue."""
+        """The request for the proposed ISR, if it is new or its response is overdue."""
         proposal = self.proposal
         if proposal is None or now_ms < proposal.due_ms:
             return None
@@ -288,7 +288,7 @@ class LeaderState:
         )
 
     def decided(self, proposal: Proposal, outcome: IsrOutcome, now_ms: int) -> bool:
-        """Process the controller's answer to `proposal`. Returns whether the committed ISR has
+        """Process the controller's response to `proposal`. Returns whether the committed ISR has
         changed."""
         if outcome.error == ErrorCode.NONE:
             if outcome.leader_epoch != self.leader_epoch:
@@ -315,13 +315,13 @@ class LeaderState:
                 # request. The proposal stays until the metadata shows the outcome (INV-4).
                 proposal.due_ms = now_ms + UNCLEAR_RETRY_MS
             case _:
-                # The request is sent again when its answer is overdue.
+                # The request is sent again when its response is overdue.
                 pass
         return False
 
     def committed(self, isr: tuple[int, ...], partition_epoch: int) -> bool:
-        """The controller has made a change. This is called for its answer and for the metadata; the
-        later of the two has no effect."""
+        """The controller has made a change. This is called for its response and for the metadata;
+        the later of the two has no effect."""
         if partition_epoch <= self.partition_epoch:
             return False
         self.isr = isr

@@ -238,7 +238,7 @@ class Replica:
         leader's log. With -1 the logs have nothing in common: this log starts again at `end_offset`
         (REP-4) with the leader's `producers`, so that it recognizes repeated batches (INV-14).
 
-        Returns whether anything was removed. If not, the leader's answer contradicts this log."""
+        Returns whether anything was removed. If not, the leader's response contradicts this log."""
         log = self.log
         before = log.log_end_offset
         if epoch < 0:

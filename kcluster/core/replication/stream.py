@@ -50,8 +50,8 @@ class Stream:
         self.acked_high_watermark = -1
         self.acked_log_start = -1
         self.needs_push = True
-        """Whether to send a push even without records: as the answer to `Open`, as a probe, or for
-        new watermarks."""
+        """Whether to send a push even without records: as the response to `Open`, as a probe, or
+        for new watermarks."""
         self.is_queued = False
         """Whether the stream is in `peer.queue`."""
 

@@ -1,7 +1,7 @@
 """OAUTHBEARER: the client sends a token that somebody else has given it.
 
     client   n,,<1>auth=Bearer <token><1><1>       <1> is the byte 1
-    broker   nothing: the client has signed in
+    broker   nothing: the client has authenticated
              or {"status":"invalid_token"}, to which the client replies with the byte 1
 
 Only then does the client get the error SASL_AUTHENTICATION_FAILED.

@@ -73,8 +73,8 @@ def pretended(user: str, secret: str, mechanism: ScramMechanism) -> ScramCredent
 
 
 class ScramExchange:
-    """It keeps only hashes of the first messages, because a client that has not signed in chooses
-    their size."""
+    """It keeps only hashes of the first messages, because a client that has not authenticated
+    chooses their size."""
 
     def __init__(
         self,

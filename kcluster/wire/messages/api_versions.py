@@ -4,7 +4,7 @@ Versions 0-4, flexible from 3.
 
 Nearly every client sends this request first, when it does not know yet which versions the broker
 supports. So the response header is always v0, even where the body is flexible. A request in an
-unsupported version is answered with UNSUPPORTED_VERSION and the supported range, in a v0 body.
+unsupported version gets a response with UNSUPPORTED_VERSION and the supported range, in a v0 body.
 
   3   the client's name and version (KIP-511); features (KIP-584)
   4   features may have a lowest version of 0; below v4 such features are left out

@@ -2,7 +2,7 @@
 
 Versions 0-2, flexible from 2.
 
-Offset -1 means the high watermark. The broker answers when all running replicas have raised their
+Offset -1 means the high watermark. The broker responds when all running replicas have raised their
 log start offset.
 
 Source: KIP-107.

@@ -1,4 +1,5 @@
-"""DescribeUserScramCredentials (50): which users can log in with SCRAM, and by which mechanisms.
+"""DescribeUserScramCredentials (50): which users can authenticate with SCRAM, and by which
+mechanisms.
 
 Version 0, flexible from 0.
 

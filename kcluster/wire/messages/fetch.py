@@ -7,7 +7,7 @@ as in Kafka. The first partition with records has at least one whole batch, even
 than the limits of the request (REP-11).
 
   5   log_start_offset
-  7   incremental sessions (KIP-227); a broker may always answer with session id 0
+  7   incremental sessions (KIP-227); a broker may always respond with session id 0
   9   current_leader_epoch, by which clients with old metadata are refused (KIP-320)
   11  rack_id and preferred_read_replica (KIP-392)
   12  last_fetched_epoch and diverging_epoch: truncation without OffsetForLeaderEpoch (KIP-595)

@@ -2,8 +2,9 @@
 
 Versions 0-9, flexible from 6.
 
-The coordinator answers when all members have joined. One member is the leader: its response has all
-members with their subscriptions. It assigns the partitions, and sends the result with SyncGroup.
+The coordinator responds when all members have joined. One member is the leader: its response has
+all members with their subscriptions. It assigns the partitions, and sends the result with
+SyncGroup.
 
   1   rebalance_timeout_ms (KIP-62)
   4   a new member first gets its id, with MEMBER_ID_REQUIRED, and then joins (KIP-394)

@@ -2,7 +2,7 @@
 
 Versions 2-10, flexible from 8.
 
-The coordinator answers when the offsets are committed to `__consumer_offsets`. A consumer that
+The coordinator responds when the offsets are committed to `__consumer_offsets`. A consumer that
 chooses its own partitions sends generation -1 and no member id.
 
   2   retention_time_ms, until v4; later only the broker's setting counts (KIP-211)

@@ -24,4 +24,4 @@ class SaslAuthenticateResponse(ApiMessage):
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = ""
     auth_bytes: Annotated[Bytes, versions("0+")] = b""
     session_lifetime_ms: Annotated[Int64, versions("1+")] = 0
-    """After this time, the client has to sign in again; 0 for no limit."""
+    """After this time, the client has to authenticate again; 0 for no limit."""

@@ -1,4 +1,4 @@
-"""SaslHandshake (17): the mechanism with which the client wants to sign in.
+"""SaslHandshake (17): the mechanism with which the client wants to authenticate.
 
 Versions 0-1, never flexible.
 

@@ -2,7 +2,7 @@
 
 Versions 0-5, flexible from 3.
 
-The group coordinator answers when the offsets are in `__consumer_offsets`. They count when the
+The group coordinator responds when the offsets are in `__consumer_offsets`. They count when the
 transaction is committed.
 
   2   leader epochs (KIP-320)

@@ -2,7 +2,7 @@
 
     leader moves its log start --> writes a checkpoint --> pushes the new log start to followers
                                                                         |
-    answer <-- low watermark has reached the offset <-- acknowledgements of followers
+    response <-- low watermark has reached the offset <-- acknowledgements of followers
 
 Versions 0-2. The request must be sent to the leader. Offset -1 stands for the high watermark. A
 higher offset, or another negative one, is refused with OFFSET_OUT_OF_RANGE. A topic that is
@@ -106,5 +106,5 @@ def _delete(
     replica.log.advance_log_start(turn, offset)
     delayed.replicas.append(replica)
     leader.deletions.add(offset, delayed, delayed.add(part))
-    # `settle` answers the request, in this same turn when there is no other running replica.
+    # `settle` responds to the request, in this same turn when there is no other running replica.
     broker.pending_work.mark_dirty(replica)

@@ -53,7 +53,7 @@ def handle(
 def _result(
     broker: BrokerContext, name: str, stored_topics: set[TopicId]
 ) -> DeleteShareGroupOffsetsResponseTopic:
-    """The answer for one topic. `stored_topics` are the topics of which the group has offsets."""
+    """The response for one topic. `stored_topics` are the topics of which the group has offsets."""
     topic = broker.state.image.topics.get(name)
     result = DeleteShareGroupOffsetsResponseTopic(topic_name=name)
     if topic is None or topic.id not in stored_topics:

@@ -1,6 +1,6 @@
 """DescribeDelegationToken (key 41): always refused, because there are no delegation tokens.
 
-Versions 1-3. The answer is Kafka's on a connection without TLS or SASL.
+Versions 1-3. The response is Kafka's on a connection without TLS or SASL.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """DescribeProducers (key 61): the idempotent and transactional producers of a partition (KIP-664).
 
-Version 0. Every replica answers, not only the leader, as in Kafka: clients compare replicas with
+Version 0. Every replica responds, not only the leader, as in Kafka: clients compare replicas with
 `DescribeProducersOptions.brokerId`. The log forgets a producer `producer.id.expiration.ms` after
 its last batch or marker, unless it has an open transaction, whose first offset is in the response.
 """

@@ -5,7 +5,7 @@ watermark, without those that are acknowledged or archived. The group coordinato
 from the share coordinators, and the high watermarks from the leaders of the partitions.
 
 A partition without a start offset has -1 in all fields. The lag is also -1 when the leader does not
-answer.
+response.
 """
 
 from __future__ import annotations

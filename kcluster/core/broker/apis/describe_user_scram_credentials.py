@@ -1,6 +1,7 @@
-"""DescribeUserScramCredentials (key 50): which users can sign in with SCRAM, by which mechanisms.
+"""DescribeUserScramCredentials (key 50): which users can authenticate with SCRAM, by which
+mechanisms.
 
-Version 0. The answer has the mechanisms and their iterations, and no keys. The messages are those
+Version 0. The response has the mechanisms and their iterations, and no keys. The messages are those
 of Kafka's `ScramImage`. `kafka-configs --describe --entity-type users` requests quotas and
 credentials, and shows neither when one request fails.
 """

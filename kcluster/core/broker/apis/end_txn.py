@@ -1,8 +1,8 @@
 """EndTxn (key 26): commits or aborts the transaction of a producer.
 
-Versions 0-5. The answer is sent when the decision is committed. The markers in the partitions
+Versions 0-5. The response is sent when the decision is committed. The markers in the partitions
 follow, so consumers see the records a little later. Up to version 1, a fenced producer gets
-INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED. From version 5 on, the answer has the producer
+INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED. From version 5 on, the response has the producer
 id and epoch for the next transaction (KIP-890).
 """
 

@@ -18,7 +18,7 @@ sends a consumer to an in-sync follower in the consumer's rack that has the next
 response then has `preferred_read_replica` and no records. A follower sends the consumer back to
 the leader with OFFSET_NOT_AVAILABLE in two cases:
 
-- The offset lies beyond the end of its log. (Kafka answers OFFSET_OUT_OF_RANGE.)
+- The offset lies beyond the end of its log. (Kafka responds with OFFSET_OUT_OF_RANGE.)
 - It had no records during the whole wait, and it is out of sync, or its high watermark is lower
   than the offset. (Kafka lets the consumer wait on.)
 
@@ -84,7 +84,8 @@ class DelayedFetch(Waiter):
     """The partitions' leader or follower states whose `fetches` contain this fetch."""
     is_done: bool = False
     is_late: bool = False
-    """The fetch could be answered, but an earlier request of its connection has no answer yet."""
+    """The fetch could get a response, but an earlier request of its connection has no response
+    yet."""
     rack: str = ""
     """The rack in which to look for a follower; empty when the leader serves the fetch."""
     targets: Sequence[tuple[str | None, FetchTopic]] = ()
@@ -147,8 +148,8 @@ class DelayedFetch(Waiter):
         self.broker.deadlines.add(turn, self.request.max_wait_ms, self)
 
     def respond(self, turn: Turn, reading: Reading) -> None:
-        """Answer now. If the answer has records and an earlier request of the connection is not
-        yet answered, read again when that is done: the files may change meanwhile."""
+        """Respond now. If the response has records and an earlier request of the connection has
+        no response yet, read again when that is done: the files may change meanwhile."""
         for role in self.roles:
             role.fetches.pop(self, None)
         self.roles = ()
@@ -192,7 +193,8 @@ class Reading:
     __slots__ = ("_broker", "_fetch", "_found", "_is_last", "has_news", "response", "roles", "size")
 
     def __init__(self, fetch: DelayedFetch, *, is_last: bool = False) -> None:
-        """`is_last`: the fetch has waited long enough and is answered with whatever is found."""
+        """`is_last`: the fetch has waited long enough and gets a response with whatever is
+        found."""
         self._fetch = fetch
         self._is_last = is_last
         self._broker = fetch.broker
@@ -220,7 +222,7 @@ class Reading:
 
     @property
     def is_enough(self) -> bool:
-        """Whether the fetch is answered without waiting."""
+        """Whether the fetch gets a response without waiting."""
         return self.has_news or self.size >= self._fetch.request.min_bytes
 
     def count(self) -> None:

@@ -1,7 +1,7 @@
 """Heartbeat (key 12): keeps a member in its group, and tells it whether a rebalance is in progress.
 
 Versions 0-4. Version 3 adds static members (KIP-345). While the group coordinator is still loading
-the group, it answers without an error, as in Kafka, so that no member leaves the group.
+the group, it responds without an error, as in Kafka, so that no member leaves the group.
 """
 
 from __future__ import annotations

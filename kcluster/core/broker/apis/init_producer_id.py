@@ -3,7 +3,7 @@
 Versions 0-5. Without a transactional id, the producer id is always new and its epoch 0, also when
 the request contains an earlier id (KIP-360): no broker knows which producer used that id.
 
-With a transactional id, the transaction coordinator answers. The producer keeps the id of its
+With a transactional id, the transaction coordinator responds. The producer keeps the id of its
 predecessor, with a higher epoch, so that the predecessor is fenced. From version 3 on, a producer
 can name its id and epoch to go on after an error. Up to version 3, a fenced producer gets
 INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED.

@@ -4,7 +4,7 @@ Versions 1-11. The latest offset is the high watermark, or with the isolation le
 the last stable offset (TXN-3). Records from there on are not found by their timestamps.
 
 A new leader does not know the high watermark until it has committed the start of its own epoch, and
-answers OFFSET_NOT_AVAILABLE until then (KIP-207, INV-5).
+responds with OFFSET_NOT_AVAILABLE until then (KIP-207, INV-5).
 
 The replica id in a request is ignored, because brokers replicate over the bus and never with this
 API. Some clients set it nevertheless: kafka-python 3.1 sends 0.

@@ -1,8 +1,8 @@
 """ListPartitionReassignments (key 46): the partitions that are being moved to other brokers.
 
 Version 0 (KIP-455). When the list of topics is null, all topics are meant. Partitions that are not
-being moved or do not exist are left out. This broker answers from its own copy of the metadata. It
-has applied a reassignment at the latest when the request that started it has been answered.
+being moved or do not exist are left out. This broker responds from its own copy of the metadata. It
+has applied a reassignment at the latest when the request that started it has got a response.
 """
 
 from __future__ import annotations

@@ -5,14 +5,14 @@ replicas, 7 leader epochs, 8 permitted operations, 10 topic ids in responses, 12
 by id (KIP-516), 13 an error for the whole request (KIP-1102). An empty list of topics means all
 topics in version 0, and none in later versions, where null means all.
 
-In two cases the answer waits for a short time, because clients back off after an answer that says
-"not yet":
+In two cases the response waits for a short time, because clients back off after a response that
+says "not yet":
 
 - The request creates topics automatically. The broker forwards the creation to the controller, and
-  answers when it has applied the new topics, or after `CREATION_MS`.
+  responds when it has applied the new topics, or after `CREATION_MS`.
 - The request names topics that other brokers lead. Its client may have just lost its connection to
   a leader, and a new leader will be elected within milliseconds. So the broker checks whether those
-  leaders are running (see `other_brokers.py`), and answers when each of them has replied or has a
+  leaders are running (see `other_brokers.py`), and responds when each of them has replied or has a
   successor, or after `ELECTION_MS`.
 """
 
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 CREATION_MS: Final = 1500
-"""How long an answer waits for the automatic creation of topics. This is more than the 1 s that
+"""How long a response waits for the automatic creation of topics. This is more than the 1 s that
 the controller waits for brokers to apply the change (REP-10), and less than any client's request
 timeout."""
 
@@ -226,7 +226,7 @@ def _why_missing(name: str, creation_errors: dict[str, int]) -> int:
     return creation_errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
-# --- answers that wait --------------------------------------------------------------------
+# --- responses that wait --------------------------------------------------------------------
 
 
 def _doubtful_leaders(broker: BrokerContext, version: int, request: MetadataRequest) -> set[int]:

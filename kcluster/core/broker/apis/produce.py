@@ -1,10 +1,9 @@
 """Produce (key 0): append record batches to partitions that this broker leads.
 
-    acks=1   answered when the leader has written the batch to its own log
-    acks=-1  answered when the high watermark has passed the batch: every replica that may be in
-             the ISR (INV-4) has it
-    acks=0   never answered; an error closes the connection, because there is no response that
-             could carry it
+    acks=1   the response is sent when the leader has written the batch to its own log
+    acks=-1  the response is sent when the high watermark has passed the batch: every replica that
+             may be in the ISR (INV-4) has it
+    acks=0   no response is sent, so an error closes the connection
 
 When the ISR is too small, the request is refused with NOT_ENOUGH_REPLICAS before anything is
 appended. When the ISR becomes too small afterwards, the high watermark stands still: the batch is
@@ -21,7 +20,7 @@ is in the transaction (TXN-6): see `transactional_produce.py`.
 Versions 3-13. The response to ApiVersions says 0-13, because librdkafka before 2.8 otherwise sends
 records uncompressed (KAFKA-18659).
 
-This is the hot path: a batch takes about 25 us between the socket and the answer. So the loop in
+This is the hot path: a batch takes about 25 us between the socket and the response. So the loop in
 `handle` uses local variables and creates only one response object for each partition.
 """
 

@@ -1,8 +1,8 @@
-"""SaslAuthenticate (key 36): a client sends a token of the mechanism with which it signs in.
+"""SaslAuthenticate (key 36): a client sends a token of the mechanism with which it authenticates.
 
-Versions 0-2. From version 1 on, the client learns when it has to sign in again (KIP-368). Where
-clients need not sign in, and after they have done so, the answer is ILLEGAL_SASL_STATE, as in
-`KafkaApis`. `core/broker/sign_in.py` does the work.
+Versions 0-2. From version 1 on, the client learns when it has to authenticate again (KIP-368).
+Where clients need not authenticate, and after they have done so, the response is
+ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/sign_in.py` does the work.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""SaslHandshake (key 17): a client chooses the mechanism with which it signs in.
+"""SaslHandshake (key 17): a client chooses the mechanism with which it authenticates.
 
 Versions 0-1. After version 0, tokens come without headers (KIP-43); after version 1, in
-SaslAuthenticate (KIP-152). Where clients need not sign in, and after they have done so, the answer
-is ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/sign_in.py` does the work.
+SaslAuthenticate (KIP-152). Where clients need not authenticate, and after they have done so, the
+response is ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/sign_in.py` does the work.
 """
 
 from __future__ import annotations

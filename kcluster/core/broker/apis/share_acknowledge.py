@@ -2,7 +2,7 @@
 
 Versions 1-2. Version 2 adds the renewal (KIP-1222). The response is sent when the new state of the
 records is stored: see `core/broker/shares/acknowledging.py`. A fetch of the member that waits on
-the same connection is answered at once, so that it does not hold this response back.
+the same connection gets a response at once, so that it does not hold this response back.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ Versions 1-2. Version 2 adds the strict limit of records (KIP-1206) and the rene
 of acquired records.
 
 Java's consumer fails when a partition has the error OFFSET_OUT_OF_RANGE or
-COORDINATOR_NOT_AVAILABLE (ShareFetchCollector). Such a partition is answered without records.
+COORDINATOR_NOT_AVAILABLE (ShareFetchCollector). Such a partition gets a response without records.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: 
         shares.add(session, named, turn)
     except ApiError as error:
         refusal = ShareFetchResponse(error_code=error.code, error_message=error.message)
-        # Clients ask for a session again at once. So that answer waits, as in Kafka.
+        # Clients ask for a session again at once. So that response waits, as in Kafka.
         is_full = error.code == ErrorCode.SHARE_SESSION_LIMIT_REACHED
         broker.delayed_responses.add(
             turn,

@@ -1,7 +1,7 @@
 """TxnOffsetCommit (key 28): commits offsets of a group together with a transaction.
 
-Versions 0-5. The group coordinator writes the offsets to `__consumer_offsets` and answers when that
-is committed. They count when the transaction's marker is there. Until then, OffsetFetch with
+Versions 0-5. The group coordinator writes the offsets to `__consumer_offsets` and responds when
+that is committed. They count when the transaction's marker is there. Until then, OffsetFetch with
 `require_stable` returns no offset for these partitions (TXN-12).
 
 Before the first offsets of a transaction, the group coordinator asks the transaction coordinator

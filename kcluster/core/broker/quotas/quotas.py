@@ -14,7 +14,7 @@
   to encoding, as a percentage. Work that a turn does for all requests together does not count,
   nor do further attempts of a Fetch that waits. It throttles for one window at most.
 
-Clients that have not signed in have the user name ANONYMOUS. Clients on the bus receive the
+Clients that have not authenticated have the user name ANONYMOUS. Clients on the bus receive the
 throttle time, but their messages are read nevertheless; kcluster's own client waits by itself.
 
 Based on KIP-13, KIP-55, KIP-124, KIP-219, and Kafka's `ClientQuotaManager` and
@@ -89,7 +89,7 @@ class Metered:
             call.begun_ns = self.stopwatch()
 
     def handled(self, call: MeteredCall, now_ms: int) -> None:
-        """The handler has returned. The request may be answered already, or later."""
+        """The handler has returned. The request may have its response already, or get it later."""
         if self.request is None:
             return
         call.spent_ns += self.stopwatch() - call.begun_ns

@@ -33,8 +33,8 @@ class ClientAuthorization:
         return self._authorizer.allows(acls, self._client, operation, resource, name)
 
     def has(self, need: Need, name: str) -> bool:
-        """Whether the client has a right that is about the thing with this name. The name does not
-        matter if the right is about the cluster, or about any one thing."""
+        """Whether the client has a permission that is about the thing with this name. The name does
+        not matter if the permission is about the cluster, or about any one thing."""
         if need.instead is not None and self.may(need.instead, Resource.CLUSTER, CLUSTER_NAME):
             return True
         if need.resource == Resource.CLUSTER:
@@ -45,12 +45,12 @@ class ClientAuthorization:
         return self.may(need.operation, need.resource, name)
 
     def report(self, refusals: Refusals, need: Need, name: str, turn: Turn) -> None:
-        """Report that the client lacks a right, and which ACL is the reason."""
+        """Report that the client lacks a permission, and which ACL is the reason."""
         if need.only_unknown or need.only_missing:
             return
         operation, resource = need.operation, need.resource
         if not need.field and need.instead is not None:
-            # It lacks both rights. The one about the cluster is easier to understand.
+            # It lacks both permissions. The one about the cluster is easier to understand.
             operation, resource = need.instead, Resource.CLUSTER
         if resource == Resource.CLUSTER:
             name = CLUSTER_NAME
@@ -60,8 +60,8 @@ class ClientAuthorization:
         refusals.denial(self._client.user, operation.name, resource.name, name, cause, turn)
 
     def lacks(self, need: Need, request: Message | None, thing: Any) -> bool:
-        """Whether the client lacks a right that it needs for one thing in a list of the request.
-        `request` is None for a list in a response."""
+        """Whether the client lacks a permission that it needs for one thing in a list of the
+        request. `request` is None for a list in a response."""
         kind = getattr(thing, "resource_type", None)
         if kind is not None and _CONFIG_TYPES.get(kind, Resource.CLUSTER) != need.resource:
             return False
@@ -78,7 +78,8 @@ class ClientAuthorization:
         return not self.has(need, name)
 
     def lacks_within(self, need: Need, thing: Struct) -> bool:
-        """Whether something in the thing names a topic for which the client lacks the right."""
+        """Whether something in the thing names a topic for which the client lacks the
+        permission."""
         return any(not self.has(need, name) for name in _topics_within(thing))
 
     def operations(self, resource: Resource, name: str) -> int:

@@ -1,14 +1,14 @@
-"""The rights that a client needs for each API. `rights.py` enforces this table.
+"""The permissions that a client needs for each API. `rights.py` enforces this table.
 
     "OffsetCommit": Needs(
-        Need(READ, GROUP, "group_id"),     a name: without the right, the whole request is refused
-        Need(READ, TOPIC, "topics"),       a list: things without the right are answered with an
+        Need(READ, GROUP, "group_id"),     a name: without the permission, the request is refused
+        Need(READ, TOPIC, "topics"),       a list: things without the permission get an
     )                                      error, and the handler gets the others
 
-`shown` is about lists in the response: what the client has no right to see is left out.
+`shown` is about lists in the response: what the client may not see is left out.
 
-The rights are those that `KafkaApis` and `ControllerApis` of Apache Kafka check. Every API in
-`wire/apis.py` has a row here, also when it needs no right. Without one, it is refused.
+The permissions are those that `KafkaApis` and `ControllerApis` of Apache Kafka check. Every API in
+`wire/apis.py` has a row here, also when it needs no permission. Without one, it is refused.
 """
 
 from __future__ import annotations
@@ -48,35 +48,36 @@ _MESSAGES: Final = {
 
 
 class Need(msgspec.Struct, frozen=True):
-    """One right. It is only needed in versions of the request that have its field, and for things
-    of its type if the request says of which type they are."""
+    """One permission. It is only needed in versions of the request that have its field, and for
+    things of its type if the request says of which type they are."""
 
     operation: Operation
     resource: Resource
     field: str = ""
     """The field with the name, or with a list of names or of structs that have one. A list within
-    another one is written as `groups.topics`. Without a field, the right is about the cluster, or
-    about any one resource of the type."""
+    another one is written as `groups.topics`. Without a field, the permission is about the cluster,
+    or about any one resource of the type."""
     instead: Operation | None = None
-    """An operation on the cluster. Who may do that does not need this right."""
+    """An operation on the cluster. Who may do that does not need this permission."""
     is_joint: bool = False
-    """If one thing in the list lacks the right, the others are refused with it."""
+    """If one thing in the list lacks the permission, the others are refused with it."""
     only_new: bool = False
-    """The right is only needed for topics that the request would create."""
+    """The permission is only needed for topics that the request would create."""
     only_unknown: bool = False
     """This is about topic ids that the broker does not know. The controller may know them already,
-    and it checks no rights. So they do not reach it."""
+    and it checks no permissions. So they do not reach it."""
     only_missing: bool = False
-    """This is about names that no topic has. A client that lacks the right, but may describe the
-    topic, is told that it is missing."""
+    """This is about names that no topic has. A client that lacks the permission, but may describe
+    the topic, is told that it is missing."""
     is_refused: bool = False
-    """Things in a list of the response that lack the right get an error, and are not left out."""
+    """Things in a list of the response that lack the permission get an error, and are not left
+    out."""
     without: str = ""
-    """The right is only needed if this field is null."""
+    """The permission is only needed if this field is null."""
 
     @property
     def error(self) -> ErrorCode:
-        """The error for a thing, or for a whole request, without the right."""
+        """The error for a thing, or for a whole request, without the permission."""
         if self.only_unknown:
             return ErrorCode.UNKNOWN_TOPIC_ID
         if self.only_missing:
@@ -99,10 +100,10 @@ class Needs:
         """In the order in which they are checked. The first error that refuses everything counts.
         """
         self.shown = shown
-        """The rights that a client needs to see things in lists of the response."""
+        """The permissions that a client needs to see things in lists of the response."""
         self.is_always_handled = is_always_handled
         """Whether the response also says something else than what became of the things in the
-        request, so that the handler is called even if the client has no right to any of them."""
+        request, so that the handler is called even if the client may use none of them."""
 
 
 _SEES_CLUSTER: Final = Needs(Need(DESCRIBE, CLUSTER))
@@ -122,8 +123,9 @@ _ALTERS_CONFIGS: Final = Needs(
 _NOTHING: Final = Needs()
 
 READS_SHARED: Final = Need(READ, TOPIC, "topics")
-"""The only right that handlers check themselves. A share session keeps partitions that its requests
-no longer name, so the right is checked each time before records are acquired or acknowledged."""
+"""The only permission that handlers check themselves. A share session keeps partitions that its
+requests no longer name, so the permission is checked each time before records are acquired or
+acknowledged."""
 
 NEEDS: Final[dict[str, Needs]] = {
     "Produce": Needs(
@@ -132,7 +134,7 @@ NEEDS: Final[dict[str, Needs]] = {
     ),
     "Fetch": Needs(
         Need(READ, TOPIC, "topics"),
-        # The right may have been taken away while the request waited for records.
+        # The permission may have been taken away while the request waited for records.
         shown=(Need(READ, TOPIC, "responses", is_refused=True),),
     ),
     "ListOffsets": Needs(Need(DESCRIBE, TOPIC, "topics")),

@@ -1,17 +1,18 @@
 """Refuses what ACLs do not allow. This is the one place that enforces the table in `needs.py`.
 
-    request -> Rights.begin -> a name without the right: refused, no handler sees the request
-                            -> a list: things without the right are taken out of it
-                            `-> handler -> response -> Restriction: adds the errors for what was
-                                                        taken out, and leaves out what is hidden
+    request -> begin -> a name without the permission: refused, no handler sees the request
+                     -> a list: things without the permission are taken out of it
+                     `-> handler -> response -> Restriction: adds the errors for what was
+                                                taken out, and leaves out what is hidden
 
 ACLs do not apply to the owner of the cluster, who connects over ZeroMQ.
 
-**Hidden topics.** Who may not describe a topic gets the same answer whether it exists or not. Topic
-ids are resolved to names first. An id that no topic has reaches the handler, which says so.
+**Hidden topics.** A client that may not describe a topic gets the same response whether it exists
+or not. Topic ids are resolved to names first. An id that no topic has reaches the handler, which
+says so.
 
-**Repeated requests** skip this. Their connection has sent the same request before, and all of it
-was allowed. When ACLs change, all connections forget their earlier requests.
+**The fast path** skips this. Its connection has sent the same request before, and all of it was
+allowed. When ACLs change, all connections forget their earlier requests.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class Authorization:
 
     def begin(self, call: Call, request: Message, turn: Turn) -> Message | None:
         """Refuse what the client may not do. Returns what the handler gets, or None when the
-        request is answered."""
+        request gets a response."""
         connection, header = call.connection, call.header
         if self._authorizer.is_super_user(connection.user):
             return request
@@ -139,8 +140,8 @@ class Authorization:
         return functools.partial(self._client(connection).may, Operation.DESCRIBE, Resource.TOPIC)
 
     def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
-        """Whether a client has the right `READS_SHARED` for the topic with this name, at the time
-        at which the returned function is called."""
+        """Whether a client has the permission `READS_SHARED` for the topic with this name, at the
+        time at which the returned function is called."""
         connection = call.connection
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return lambda _: True
@@ -168,19 +169,19 @@ class Authorization:
 
 
 class DeniedParts:
-    """The answers for those things in a request that the handler does not get."""
+    """The responses for those things in a request that the handler does not get."""
 
     def __init__(self) -> None:
         self.responses: list[tuple[Need, Any]] = []
-        """Each with the right that is missing."""
+        """Each with the permission that is missing."""
         self.is_everything = False
         self._places: dict[str | bytes, int] = {}
 
     def add(
         self, request: Message, need: Need, denied: Message, rest: Message, version: int
     ) -> None:
-        """`denied` is the request with the things for which the right is missing, and `rest` is the
-        one with the others."""
+        """`denied` is the request with the things for which the permission is missing, and `rest`
+        is the one with the others."""
         self._places = self._places or places_in(request)
         api_key = request.KEY
         response: Any = refusal(api_key, denied, need.error, need.message, version)
@@ -192,7 +193,7 @@ class DeniedParts:
         self.is_everything = need.is_joint or not getattr(rest, need.field.partition(".")[0])
 
     def joined(self, response: Message | None = None) -> Message:
-        """All answers, or the response to the rest of the request together with them. If that has
+        """All responses, or the response to the rest of the request together with them. If that has
         failed as a whole, it stays as it is."""
         responses = self.responses
         if getattr(response, "error_code", 0):
@@ -307,7 +308,7 @@ def _respond(call: Call, request: Message, response: Message, turn: Turn) -> Non
 
 
 def _is_needed(need: Need, request: Message, version: int) -> bool:
-    """Whether a request in this version needs the right at all."""
+    """Whether a request in this version needs the permission at all."""
     if need is READS_SHARED:
         return False  # the handler checks it, with `Authorization.may_read`
     field = _field_of(type(request), need.field)

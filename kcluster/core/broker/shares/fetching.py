@@ -1,7 +1,7 @@
-"""A ShareFetch that waits until it can be answered.
+"""A ShareFetch that waits until it can get a response.
 
-It is answered when its acknowledgements have their result, and it has records or an error, or its
-time is over. It is woken by each change of its share-partitions and of their logs (SHR-10).
+It gets a response when its acknowledgements have their result, and it has records or an error, or
+its time is over. It is woken by each change of its share-partitions and of their logs (SHR-10).
 
 The wait for the share coordinator to confirm a state (see `partition.py`) is not limited by the
 request's `max_wait_ms`: a client that does not want to wait would otherwise never get a record. It

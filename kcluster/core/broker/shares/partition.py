@@ -6,11 +6,11 @@
         `--- release, the lock expires, the session ends ----' after the last permitted delivery
 
 A change applies in memory at once, and is never taken back. The whole state is then sent to the
-share coordinator, again until that has stored it. An acknowledgement is answered after that.
+share coordinator, again until that has stored it. An acknowledgement gets a response after that.
 
 A fetch gets records only when the coordinator has *confirmed* the state since the fetch arrived, by
-answering a read or a write. A leader that has been replaced without knowing it, or whose group was
-reset, therefore delivers nothing (SHR-2, SHR-8). Usually this costs nothing, because the fetch
+responding to a read or a write. A leader that has been replaced without knowing it, or whose group
+was reset, therefore delivers nothing (SHR-2, SHR-8). Usually this costs nothing, because the fetch
 carries acknowledgements, which are stored anyway.
 
 Based on KIP-932, KIP-1222 and Kafka's SharePartition.
@@ -194,8 +194,8 @@ class SharePartition:
         return log.last_stable_offset if self.settings.is_read_committed else log.high_watermark
 
     def _choose_start(self, turn: Turn) -> None:
-        """Choose the start offset by `share.auto.offset.reset`. It is stored before a fetch is
-        answered, because a new leader would otherwise choose a later one (SHR-3)."""
+        """Choose the start offset by `share.auto.offset.reset`. It is stored before a fetch gets
+        a response, because a new leader would otherwise choose a later one (SHR-3)."""
         log, settings = self.replica.log, self.settings
         start = log.log_start_offset
         if not settings.begins_at_start:

@@ -22,12 +22,13 @@ class PartitionResponses(Generic[T]):
         self._state = state
         self._peers = peers
         self.topics: dict[TopicId, list[T]] = {}
-        """The answers by topic id."""
+        """The responses by topic id."""
         self._leaders: set[int] = set()
 
     def add(self, part: Part, response: T, *errors: int) -> LeaderIdAndEpoch:
-        """Add the answer for a partition. Returns its leader if one of the answer's `errors` says
-        that it has moved, and this broker knows where (KIP-951); otherwise both fields are -1."""
+        """Add the response for a partition. Returns its leader if one of the response's `errors`
+        says that it has moved, and this broker knows where (KIP-951); otherwise both fields are
+        -1."""
         state = self._state
         topic_id, index = part
         self.topics.setdefault(topic_id, []).append(response)

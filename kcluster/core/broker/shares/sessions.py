@@ -55,7 +55,7 @@ class Session(Holder):
         self.epoch = epoch
 
     def replace_fetch(self, fetch: WaitingFetch | None) -> None:
-        """Let a waiting fetch be answered without records."""
+        """Let a waiting fetch get a response without records."""
         if self.fetch is not None:
             self.fetch.hurry()
         self.fetch = fetch

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from kcluster.wire.share_commands import ShareKey
 
 RANGES_MAX: Final = 20_000
-"""When an answer has so many ranges, each further partition gets only `FIRST_RANGES`."""
+"""When a response has so many ranges, each further partition gets only `FIRST_RANGES`."""
 FIRST_RANGES: Final = 4
 
 

@@ -26,7 +26,7 @@ Decide = Callable[["DecisionContext", Any, int], Message]
 
 def decide_request(context: DecisionContext, api_key: int, api_version: int, body: Buffer) -> bytes:
     """The encoded response to a forwarded request. Raises ApiError when the request cannot be
-    decoded or handled; the broker that forwarded it then answers with that error."""
+    decoded or handled; the broker that forwarded it then responds with that error."""
     api = APIS.get(api_key)
     decide = None if api is None else _decide_of(api.module)
     if api is None or decide is None or not api.serves(api_version):

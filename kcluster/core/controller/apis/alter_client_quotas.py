@@ -35,7 +35,7 @@ def decide(
     times = Counter(_sorted(entry.entity) for entry in request.entries)
     results = []
     for entry in request.entries:
-        # Kafka answers with `client-id` before `user`, whatever the order of the request is.
+        # Kafka responds with `client-id` before `user`, whatever the order of the request is.
         parts = sorted(entry.entity, key=lambda part: part.entity_type)
         result = EntryData(entity=parts, error_message=None)
         try:

@@ -12,14 +12,14 @@
       '--- nobody has joined        STABLE -------------------------'
            (from PREPARING)
 
-This table shows how the group answers each request. "Rejoin" is REBALANCE_IN_PROGRESS.
+This table shows how the group responds to each request. "Rejoin" is REBALANCE_IN_PROGRESS.
 
     state                  JoinGroup       SyncGroup       Heartbeat       OffsetCommit
     EMPTY                  new member      unknown member  unknown member  accepted without a member
     PREPARING_REBALANCE    waits           rejoin          rejoin          accepted, or rejoin
-    COMPLETING_REBALANCE   same answer, or waits for the   accepted        rejoin
+    COMPLETING_REBALANCE   as before, or   waits for the   accepted        rejoin
                            a rebalance     assignment
-    STABLE                 same answer, or the assignment  accepted        accepted
+    STABLE                 as before, or   the assignment  accepted        accepted
                            a rebalance
     DEAD                   the group was deleted, or another broker coordinates it
 
@@ -59,7 +59,7 @@ Protocols = tuple[tuple[str, bytes], ...]
 NO_GENERATION: Final = -1
 
 REPEATED_MAX: Final = 16
-"""How often a member may repeat a waiting JoinGroup or SyncGroup. All are answered together."""
+"""How often a member may repeat a waiting JoinGroup or SyncGroup. All get a response together."""
 
 
 class GroupState(enum.Enum):
@@ -114,15 +114,15 @@ class ClassicMember(Waiter):
     protocols: Protocols
     assignment: bytes = b""
     join: RespondToJoin | None = None
-    """Answers its JoinGroup request, which waits for the end of the rebalance."""
+    """Responds to its JoinGroup request, which waits for the end of the rebalance."""
     sync: RespondToSync | None = None
-    """Answers its SyncGroup request, which waits for the leader's assignment."""
+    """Responds to its SyncGroup request, which waits for the leader's assignment."""
     heartbeat_at_ms: int = 0
     """When its last heartbeat arrived; 0 before the first."""
     heartbeat_ms: int = 0
     """The time between its last two heartbeats; 0 when it is not known."""
     is_new: bool = False
-    """Its first JoinGroup is not answered yet. It sends no heartbeats until then, so the member
+    """Its first JoinGroup has no response yet. It sends no heartbeats until then, so the member
     is removed after `NEW_MEMBER_JOIN_MS` in case its client has gone."""
     heard_ms: int = 0
     """When its session was last renewed."""
@@ -159,7 +159,7 @@ def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
 def add_repetition(
     asked: Callable[[Turn, R], None] | None, more: Callable[[Turn, R], None]
 ) -> RepeatedRequest[R]:
-    """A function that answers the waiting request and its repetition, in this order."""
+    """A function that responds to the waiting request and its repetition, in this order."""
     assert not is_repeated_too_often(asked)
     if isinstance(asked, RepeatedRequest):
         return RepeatedRequest([*asked.responders, more])
@@ -167,16 +167,16 @@ def add_repetition(
 
 
 def is_repeated_too_often(asked: object) -> bool:
-    """Whether a request was repeated `REPEATED_MAX` times. The caller then has to answer it before
-    it adds another one."""
+    """Whether a request was repeated `REPEATED_MAX` times. The caller then has to respond to it
+    before it adds another one."""
     return isinstance(asked, RepeatedRequest) and len(asked.responders) >= REPEATED_MAX
 
 
 class RepeatedRequest(Generic[R]):
-    """Answers a request that a member has repeated while it waited.
+    """Responds to a request that a member has repeated while it waited.
 
     KafkaJS sends JoinGroup once for each broker that it fetches from, all on one connection. Kafka
-    handles the requests of a connection one by one, so each of them gets the same answer."""
+    handles the requests of a connection one by one, so each of them gets the same response."""
 
     __slots__ = ("responders",)
 
@@ -221,7 +221,7 @@ class Group:
         """{instance id: member id}; invariant: the member is in `members`."""
         self.pending: dict[str, PendingMember] = {}
         self.not_synced: set[str] = set()
-        """Members whose JoinGroup was answered, and that have not sent SyncGroup yet."""
+        """Members whose JoinGroup got a response, and that have not sent SyncGroup yet."""
         self.assigned = NO_GENERATION
         """The last generation for which the leader has sent an assignment. Later ones for the same
         generation are ignored."""

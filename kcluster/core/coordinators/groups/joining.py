@@ -5,7 +5,7 @@
                                   again (KIP-394)
     no member id, or such an id   a new member; the group rebalances
     no member id, known instance  a restarted static member takes its former place (KIP-345)
-    the id of a member            the same answer as before. The group rebalances if this is the
+    the id of a member            the same response as before. The group rebalances if this is the
                                   leader, or a member that supports other protocols now.
 
 A group of the consumer protocol also accepts classic members (`consumer/classic.py`). If it has no
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.shard import GroupShard
 
 NEW_MEMBER_JOIN_MS: Final = 300_000
-"""How long a new member may wait for its first answer. It sends no heartbeats meanwhile, so its
+"""How long a new member may wait for its first response. It sends no heartbeats meanwhile, so its
 session cannot expire. Without this limit, clients that give up would leave members behind."""
 
 REQUIRES_ID_VERSION: Final = 4
@@ -179,7 +179,7 @@ def _join_again(
     is_same = member.protocols == terms.protocols
     match group.state:
         case GroupState.COMPLETING_REBALANCE if is_same:
-            # The first answer may have been lost.
+            # The first response may have been lost.
             respond(turn, rebalance.joined(group, member))
         case GroupState.STABLE if is_same and member.id != group.leader:
             respond(turn, rebalance.joined(group, member))
@@ -222,7 +222,7 @@ def _replace_static(
     tracing.came_back(member, turn)
     rebalance.renew_session(shard, member, turn)
     # If a rebalance begins or another client takes its place before the write is committed, that
-    # answers this request.
+    # responds to this request.
     member.join = respond
     if not group.is_stable or group.choose_protocol() != group.protocol:
         rebalance.rebalance_or_join(shard, group, turn, f"static member {instance_id} came back")

@@ -1,12 +1,12 @@
 """Rebalances groups of the classic protocol, and handles SyncGroup, Heartbeat and LeaveGroup.
 
-    rebalance   All members have to join again. Their requests are answered when all have joined, or
+    rebalance   All members have to join again. They get their responses when all have joined, or
                 after the rebalance timeout.
     sync        The leader sends the assignment. Members receive it when it is committed.
     heartbeat   Renews the session of a member, and tells it whether a rebalance is in progress.
     leave       Removes a member. The others share its partitions.
 
-`joining.py` handles JoinGroup. An answer that has to wait is stored in its member. The rules are
+`joining.py` handles JoinGroup. A response that has to wait is stored in its member. The rules are
 those of Kafka's GroupMetadataManager, and of KIP-62, KIP-345, KIP-394, KIP-559 and KIP-814.
 """
 
@@ -112,7 +112,7 @@ def session_expired(shard: GroupTable, group: Group, member: ClassicMember, turn
     if group.members.get(member.id) is not member:
         return
     if not member.is_new and (member.join is not None or member.sync is not None):
-        # The member waits for an answer, and sends no heartbeats meanwhile.
+        # The member waits for a response, and sends no heartbeats meanwhile.
         renew_session(shard, member, turn)
         return
     tracing.removed(member, MemberChange.SESSION_EXPIRED, turn)
@@ -132,7 +132,7 @@ def abandon(
     shard: GroupTable, group: Group, turn: Turn, error: ErrorCode = ErrorCode.NOT_COORDINATOR
 ) -> None:
     """End a group here, because another broker coordinates it from now on, or because another group
-    replaces it. Answers all waiting requests with `error`."""
+    replaces it. Responds to all waiting requests with `error`."""
     _disarm(shard, group)
     for pending in group.pending.values():
         shard.deadlines.remove(pending)
@@ -327,7 +327,7 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
             or group.generation != generation
             or shard.find(group.id) is not group
         ):
-            # The next rebalance has begun, and has answered the waiting requests.
+            # The next rebalance has begun, and has responded to the waiting requests.
             return
         if error:
             for member in group.members.values():

@@ -34,7 +34,7 @@ def group_record(
 
     `is_settled` is False during a rebalance. The record then has no leader, and a coordinator that
     reads it lets all members join again. Two kinds of members are left out. Those whose first
-    JoinGroup is not answered yet join the next coordinator like new ones. Those that do not support
+    JoinGroup has no response yet join the next coordinator like new ones. Those that do not support
     the group's protocol could not be restored from the record."""
     members = [
         member

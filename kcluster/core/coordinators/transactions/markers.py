@@ -2,7 +2,7 @@
 
     decided --> one request for each leader --> all partitions have a marker --> completed
        ^                    |
-       '----RETRY_MS--------'  an error, no answer, or no leader
+       '----RETRY_MS--------'  an error, no response, or no leader
 
 Each partition of a transaction gets a *marker*, a record that says whether the transaction was
 committed. A marker may be written twice, which changes nothing, so every error is retried until the
@@ -28,7 +28,7 @@ from kcluster.wire.messages.write_txn_markers import (
 )
 
 REQUESTS_MAX: Final = 500
-"""How many requests of one shard may be unanswered. Further transactions wait."""
+"""How many requests of one shard may be without a response. Further transactions wait."""
 
 RETRY_MS: Final = 100
 """How long a partition without a marker waits for the next attempt."""
@@ -49,7 +49,7 @@ class Decided:
         self.transaction = transaction
         self.unsent = set(transaction.partitions)
         self.sent: set[TopicPartition] = set()
-        """The partitions in requests that are not answered yet."""
+        """The partitions in requests that have no response yet."""
 
 
 class Markers:
@@ -172,7 +172,8 @@ class Markers:
         self._send_due_markers(turn)
 
     def _complete_or_retry(self, turn: Turn, decided: Decided) -> None:
-        """All requests for this transaction are answered: complete it, or try again later."""
+        """All requests for this transaction have their responses: complete it, or try again
+        later."""
         if not decided.unsent:
             try:
                 self._complete(turn, decided.id, decided.transaction)

@@ -1,7 +1,7 @@
 """The transactional ids of one partition of `__transaction_state`.
 
 Each request becomes a record with the next state of its id, see `transaction.py`. Until the record
-is committed, all other requests for the id get CONCURRENT_TRANSACTIONS, so that no answer depends
+is committed, all other requests for the id get CONCURRENT_TRANSACTIONS, so that no response depends
 on a state that may be lost. When the outcome of a transaction is committed, `Markers` ends it in
 the logs of its partitions. A new coordinator does that again for every transaction that is decided
 and not complete, because it does not know which markers were written.
@@ -38,7 +38,7 @@ from kcluster.model import TopicPartition
 from kcluster.wire.transaction_records import decode_key
 
 COMMIT_TIMEOUT_MS: Final = 5_000
-"""How long an answer waits until its record is committed."""
+"""How long a response waits until its record is committed."""
 
 ABORTED_AT_LOAD: Final = 100
 """How many transactions from before a restore are aborted in the turn in which the shard is loaded.
@@ -277,7 +277,7 @@ class TransactionShard(Shard):
         commits: bool,
         new_id: int = -1,
     ) -> None:
-        """The same in version 2 of the protocol: the answer has the producer's next epoch."""
+        """The same in version 2 of the protocol: the response has the producer's next epoch."""
         if producer.epoch >= transaction.LAST_EPOCH and new_id < 0:
             self._ask_for_id(
                 turn,
@@ -301,7 +301,7 @@ class TransactionShard(Shard):
         a request for the id has got CONCURRENT_TRANSACTIONS.
 
         Only one request for each id waits here, so this replaces the callback of an earlier one,
-        which has been answered since."""
+        which has got a response since."""
         self.entries[id].waiting = tell
 
     # --- time -----------------------------------------------------------------------------

@@ -92,16 +92,18 @@ TABLE: Final[dict[Event, tuple[State | ErrorCode | None, ...]]] = {
 }
 # fmt: on
 """The next state, or the error for the client. None when the event changes nothing: a repeated
-EndTxn is answered without an error.
+EndTxn gets a response without an error.
 
 So is an abort of a transaction to which no partition was added. librdkafka sends it when it does
-not know whether one was added, because a broker has died. Kafka answers INVALID_TXN_STATE, which is
-a fatal error there. After a commit, ABORT gets the same error here, because it could belong to the
-committed transaction. ABORT_NEXT cannot: the producer has tried to add partitions since.
+not know whether one was added, because a broker has died. Kafka responds with INVALID_TXN_STATE,
+which is a fatal error there. After a commit, ABORT gets the same error here, because it could
+belong to the committed transaction. ABORT_NEXT cannot: the producer has tried to add partitions
+since.
 
 A producer whose transaction was aborted after its timeout gets PRODUCER_FENCED when it commits with
-version 2. Kafka 4.3.1 answers INVALID_TXN_STATE (KAFKA-20785). It also answers PRODUCER_FENCED to
-COMMIT_2 and ABORT_2 while the last transaction ends, although the producer is the current one."""
+version 2. Kafka 4.3.1 responds with INVALID_TXN_STATE (KAFKA-20785). It also responds with
+PRODUCER_FENCED to COMMIT_2 and ABORT_2 while the last transaction ends, although the producer is
+the current one."""
 
 
 class Producer(NamedTuple):
@@ -130,9 +132,9 @@ class Transaction(msgspec.Struct, frozen=True):
 
     @property
     def previous(self) -> Producer | None:
-        """The producer id and epoch in the InitProducerId or EndTxn request that was answered with
-        `producer`. If a request has them again, it is a retry, because the first answer was lost
-        (KIP-360). None when the request had none, or when `producer` has been used since."""
+        """The producer id and epoch in the InitProducerId or EndTxn request that got a response
+        with `producer`. If a request has them again, it is a retry, because the first response was
+        lost (KIP-360). None when the request had none, or when `producer` has been used since."""
         if self.previous_producer_id < 0:
             return None
         if self.previous_producer_id != self.producer.id:

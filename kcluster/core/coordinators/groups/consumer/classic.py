@@ -1,7 +1,7 @@
 """Handles requests of classic members in a consumer group.
 
     JoinGroup   has the member's subscription and partitions, like a heartbeat of the consumer
-                protocol. It is answered at once, with the member's epoch as the generation. The
+                protocol. It gets a response at once, with the member's epoch as the generation. The
                 member never becomes the leader, because it has nothing to assign.
     SyncGroup   returns the member's assignment.
     Heartbeat   returns REBALANCE_IN_PROGRESS when the member has to give up partitions or gets new

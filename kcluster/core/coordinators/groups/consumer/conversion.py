@@ -110,7 +110,7 @@ def _take_over(draft: Draft, classic: Group, turn: Turn) -> None:
     """Add records for the members of a classic group. Raises ApiError."""
     group, image = draft.group, draft.shard.image()
     taken: set[Part] = set()
-    # Members whose first JoinGroup is not answered yet have no partitions, and will join again.
+    # Members whose first JoinGroup has no response yet have no partitions, and will join again.
     members = [member for member in classic.members.values() if not member.is_new]
     try:
         converted = [_converted(member, classic, image, taken) for member in members]

@@ -6,7 +6,7 @@
     epoch -2    A static member leaves and will return. Its partitions are kept for it until its
                 session expires (KIP-345).
 
-Each heartbeat also advances the group: see `transitions.py`. The answer is sent when all records
+Each heartbeat also advances the group: see `transitions.py`. The response is sent when all records
 that it depends on are committed.
 
 The rules are those of Kafka's GroupMetadataManager.
@@ -185,7 +185,7 @@ def _find(
 
 def check_epoch(member: ConsumerMember, epoch: int, owned: Collection[Part] | None) -> None:
     """Raises ApiError with FENCED_MEMBER_EPOCH. The previous epoch is accepted when the member owns
-    only assigned partitions, because the answer with its current epoch may have been lost."""
+    only assigned partitions, because the response with its current epoch may have been lost."""
     if epoch > member.epoch:
         raise _fenced("greater", epoch, member)
     if epoch < member.epoch and not (

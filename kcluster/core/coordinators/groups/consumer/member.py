@@ -7,7 +7,7 @@
 
     epoch           The epoch that the member has to send. It equals that of the target assignment
                     when the member has no partitions left to give up.
-    previous_epoch  Also accepted, because the answer with the new epoch may have been lost.
+    previous_epoch  Also accepted, because the response with the new epoch may have been lost.
     assigned        The partitions that the member may read.
     revoking        Partitions that the member has to give up. It still owns them until it says that
                     it does not.

@@ -5,7 +5,7 @@
     epoch -1    It leaves.
 
 When members, subscriptions or topics have changed, the heartbeat that shows it begins the group's
-next epoch, with a new assignment. The answer is sent when the group's records are committed.
+next epoch, with a new assignment. The response is sent when the group's records are committed.
 
 The rules are those of Kafka's GroupMetadataManager.
 """

@@ -5,7 +5,7 @@
     3. A second record lists the partitions as initialized, or drops the topics.
 
 A new group coordinator repeats steps 2 and 3. It does not know the offsets of a reset, so it keeps
-the states as it finds them. The administrator has got no answer then, and tries again. A group
+the states as it finds them. The administrator has got no response then, and tries again. A group
 makes one such change at a time.
 """
 
