@@ -6,6 +6,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+import msgspec
+
 from kcluster.wire.security import ANONYMOUS
 
 if TYPE_CHECKING:
@@ -57,51 +59,36 @@ class Gate(Protocol):
         """The client has sent a token of its mechanism."""
 
 
-class Connection:
-    __slots__ = (
-        "bus_id",
-        "calls",
-        "client_id",
-        "fetch_templates",
-        "gate",
-        "has_fetched",
-        "held",
-        "number",
-        "origin",
-        "postponed",
-        "produce_templates",
-        "software",
-        "software_version",
-        "user",
-    )
+class Connection(msgspec.Struct, eq=False):
+    number: int
+    """Positive for a TCP connection, negative for one on the bus."""
+    origin: Origin
+    bus_id: int
+    """Where responses are sent on the bus: a control connection, or another broker."""
+    calls: deque[OpenRequest] = msgspec.field(default_factory=deque)
+    """The requests that have no response yet, the oldest first."""
+    produce_templates: list[ProduceTemplate] = []
+    """The templates of Produce requests that the client may repeat."""
+    fetch_templates: list[FetchTemplate] = []
+    """The templates of Fetch requests that the client may repeat."""
+    has_fetched: bool = False
+    """Whether the client has sent a Fetch request."""
+    held: list[memoryview] = []
+    """The frames that `Admission` holds back: all later ones wait behind the first."""
+    postponed: int = 0
+    """The number of the fault that holds back the first request in `held`; 0 for none."""
+    client_id: str | None = None
+    """The client id in the first request. Clients send the same one in all others."""
+    user: str = ""
+    """Who the client is: the name behind `User:` in an ACL."""
+    gate: Gate | None = None
+    """None when the client need not authenticate, or has done so for as long as it likes."""
+    software: str = ""
+    """The name of the client library, if the client has sent it (KIP-511)."""
+    software_version: str = ""
 
-    def __init__(self, number: int, origin: Origin, bus_id: int | None = None) -> None:
-        self.number = number
-        """Positive for a TCP connection, negative for one on the bus."""
-        self.bus_id = number if bus_id is None else bus_id
-        """Where responses are sent on the bus: a control connection, or another broker."""
-        self.origin = origin
-        self.calls: deque[OpenRequest] = deque()
-        """The requests that have no response yet, the oldest first."""
-        self.produce_templates: list[ProduceTemplate] = []
-        """The templates of Produce requests that the client may repeat."""
-        self.fetch_templates: list[FetchTemplate] = []
-        """The templates of Fetch requests that the client may repeat."""
-        self.has_fetched = False
-        """Whether the client has sent a Fetch request."""
-        self.held: list[memoryview] = []
-        """The frames that `Admission` holds back: all later ones wait behind the first."""
-        self.postponed = 0
-        """The number of the fault that holds back the first request in `held`; 0 for none."""
-        self.client_id: str | None = None
-        """The client id in the first request. Clients send the same one in all others."""
-        self.user = origin.user or ANONYMOUS
-        """Who the client is: the name behind `User:` in an ACL."""
-        self.gate: Gate | None = None
-        """None when the client need not authenticate, or has done so for as long as it likes."""
-        self.software = ""
-        """The name of the client library, if the client has sent it (KIP-511)."""
-        self.software_version = ""
+    def __post_init__(self) -> None:
+        self.user = self.origin.user or ANONYMOUS
 
     def introduce(self, software: str, version: str) -> None:
         """Note what the client says in ApiVersions about its software."""

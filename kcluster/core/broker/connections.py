@@ -172,7 +172,7 @@ class Connections:
         """The connection with this number. It is new when this is its first request."""
         connection = self.by_number.get(number)
         if connection is None:
-            connection = self.by_number[number] = Connection(number, origin)
+            connection = self.by_number[number] = Connection(number, origin, number)
             if self.gate_of is not None and number >= 0:
                 connection.gate = self.gate_of(connection)
         return connection

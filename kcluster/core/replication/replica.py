@@ -15,6 +15,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
+import msgspec
+
 from kcluster.core import traces
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import Producers
@@ -50,37 +52,23 @@ class Outgoing(Protocol):
     def close_all(self, leader: LeaderState) -> None: ...
 
 
-class Replica:
-    __slots__ = (
-        "follower",
-        "is_dirty",
-        "leader",
-        "leader_epoch",
-        "log",
-        "me",
-        "offline",
-        "state",
-        "topic_id",
-        "tp",
-    )
-
-    def __init__(self, tp: TopicPartition, topic_id: bytes, log: PartitionLog) -> None:
-        self.tp = tp
-        self.topic_id = topic_id
-        self.log = log
-        self.state: PartitionChanged | None = None
-        """The partition's state in the cluster's metadata."""
-        self.me = -1
-        """Id of this broker; -1 before the first role."""
-        self.leader_epoch = NO_EPOCH
-        """Leader epoch of the current role."""
-        self.leader: LeaderState | None = None
-        self.follower: FollowerState | None = None
-        """Invariant: the replica has at most one of the two roles, and none while it is offline."""
-        self.offline = ""
-        """The reason why the replica is offline; empty when it is not."""
-        self.is_dirty = False
-        """Whether `BrokerCore.settle` has to process this replica at the end of the turn."""
+class Replica(msgspec.Struct, eq=False):
+    tp: TopicPartition
+    topic_id: bytes
+    log: PartitionLog
+    state: PartitionChanged | None = None
+    """The partition's state in the cluster's metadata."""
+    me: int = -1
+    """Id of this broker; -1 before the first role."""
+    leader_epoch: int = NO_EPOCH
+    """Leader epoch of the current role."""
+    leader: LeaderState | None = None
+    follower: FollowerState | None = None
+    """Invariant: the replica has at most one of the two roles, and none while it is offline."""
+    offline: str = ""
+    """The reason why the replica is offline; empty when it is not."""
+    is_dirty: bool = False
+    """Whether `BrokerCore.settle` has to process this replica at the end of the turn."""
 
     def __repr__(self) -> str:
         return f"Replica({self.tp})"

@@ -96,7 +96,7 @@ class FakeBroker:
 class FakeCall:
     def __init__(self, api_key: int, version: int) -> None:
         self.header = RequestHeader(api_key, version, 7, "a-client")
-        self.connection = Connection(-1, ON_THE_BUS)
+        self.connection = Connection(-1, ON_THE_BUS, -1)
         self.answers: list[Any] = []
 
     def respond(self, turn: Turn, response: Any) -> None:
