@@ -147,14 +147,8 @@ class Status:
         everything = [
             replicas.describe(replica) for _, replica in sorted(self._state.replicas.items())
         ]
-        return self._replicas(
-            request,
-            number,
-            everything,
-            [],
-            self._counters(turn.now_ms),
-            self._open_transactions(turn),
-        )
+        counters, transactions = self._counters(turn.now_ms), self._open_transactions(turn)
+        return self._replicas(request, number, everything, [], counters, transactions)
 
     def _replicas(
         self,

@@ -12,7 +12,6 @@ transaction has already processed.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
@@ -113,8 +112,11 @@ def _all(
 ) -> list[OffsetFetchResponseTopics]:
     """The offsets of all topics. When topics are named by id, deleted topics are left out, because
     their ids are no longer known."""
+    by_topic: dict[str, list[OffsetFetchResponsePartitions]] = {}
+    for (name, index), entry in entries.items():
+        by_topic.setdefault(name, []).append(_partition(index, entry))
     topics: list[OffsetFetchResponseTopics] = []
-    for name, partitions in _by_topic(entries):
+    for name, partitions in by_topic.items():
         image = broker.state.image.topics.get(name)
         if by_id and image is None:
             continue
@@ -122,7 +124,7 @@ def _all(
             OffsetFetchResponseTopics(
                 name=name,
                 topic_id=TopicId(image.id) if image is not None else ZERO_TOPIC_ID,
-                partitions=[_partition(index, entry) for index, entry in partitions],
+                partitions=partitions,
             )
         )
     return topics
@@ -140,15 +142,6 @@ def _partition(
         metadata=entry.metadata,
         error_code=error,
     )
-
-
-def _by_topic(
-    entries: dict[TopicAndPartition, Committed],
-) -> Iterable[tuple[str, list[tuple[int, Committed]]]]:
-    topics: dict[str, list[tuple[int, Committed]]] = {}
-    for (name, index), entry in entries.items():
-        topics.setdefault(name, []).append((index, entry))
-    return topics.items()
 
 
 # --- versions 1 to 7 ----------------------------------------------------------------------

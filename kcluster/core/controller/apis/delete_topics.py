@@ -24,7 +24,8 @@ from kcluster.wire.messages.delete_topics import (
 def decide(
     context: DecisionContext, request: DeleteTopicsRequest, version: int
 ) -> DeleteTopicsResponse:
-    wanted = request.topics if version >= 6 else [_named(name) for name in request.topic_names]
+    # Before version 6, a request has only names.
+    wanted = request.topics or [DeleteTopicState(name=name) for name in request.topic_names]
     resolved = [_resolve_topic(context, topic) for topic in wanted]
     times = Counter(id for _, id, _ in resolved)
     results = []
@@ -59,22 +60,15 @@ _MESSAGES = {
 }
 
 
-def _named(name: str) -> DeleteTopicState:
-    return DeleteTopicState(name=name)
-
-
 def _resolve_topic(
     context: DecisionContext, topic: DeleteTopicState
 ) -> tuple[str, bytes, ErrorCode]:
     has_id = topic.topic_id != ZERO_TOPIC_ID
     if (topic.name is not None) == has_id:
         return "", b"", ErrorCode.INVALID_REQUEST
-    if has_id:
-        by_id = context.image.topic_by_id(topic.topic_id)
-        if by_id is None:
-            return "", b"", ErrorCode.UNKNOWN_TOPIC_ID
-        return by_id.name, by_id.id, ErrorCode.NONE
-    by_name = context.image.topics.get(topic.name or "")
-    if by_name is None:
-        return "", b"", ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    return by_name.name, by_name.id, ErrorCode.NONE
+    name = context.image.topic_names.get(topic.topic_id) if has_id else topic.name
+    image = context.image.topics.get(name or "")
+    if image is None:
+        error = ErrorCode.UNKNOWN_TOPIC_ID if has_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        return "", b"", error
+    return image.name, image.id, ErrorCode.NONE

@@ -23,64 +23,38 @@ from kcluster.wire.messages.elect_leaders import (
     ReplicaElectionResult,
 )
 
-_PREFERRED, _UNCLEAN = 0, 1
+_TYPES = _PREFERRED, _UNCLEAN = 0, 1
 
 
 def decide(
     context: DecisionContext, request: ElectLeadersRequest, version: int
 ) -> ElectLeadersResponse:
-    if request.election_type not in (_PREFERRED, _UNCLEAN):
-        return _refused(request)
-    wanted = request.topic_partitions
-    is_unclean = request.election_type == _UNCLEAN
-    if wanted is not None:
-        return ElectLeadersResponse(
-            replica_election_results=[
-                ReplicaElectionResult(
-                    topic=topic.topic,
-                    partition_result=[
-                        _elect(context, topic.topic, partition, is_unclean)
-                        for partition in topic.partitions
-                    ],
-                )
-                for topic in wanted
-            ]
-        )
+    kind, wanted = request.election_type, request.topic_partitions
+    if wanted is not None or kind not in _TYPES:
+        results = [
+            ReplicaElectionResult(
+                topic=topic.topic,
+                partition_result=[_elect(context, topic.topic, p, kind) for p in topic.partitions],
+            )
+            for topic in wanted or ()
+        ]
+        error = ErrorCode.NONE if kind in _TYPES else ErrorCode.INVALID_REQUEST
+        return ElectLeadersResponse(error_code=error, replica_election_results=results)
     results = []
     for name, image in sorted(context.image.topics.items()):
-        parts = [_elect(context, name, index, is_unclean) for index in sorted(image.partitions)]
+        parts = [_elect(context, name, index, kind) for index in sorted(image.partitions)]
         parts = [part for part in parts if part.error_code != ErrorCode.ELECTION_NOT_NEEDED]
         if parts:
             results.append(ReplicaElectionResult(topic=name, partition_result=parts))
     return ElectLeadersResponse(replica_election_results=results)
 
 
-def _refused(request: ElectLeadersRequest) -> ElectLeadersResponse:
-    message = f"Unknown election type {request.election_type}"
-    return ElectLeadersResponse(
-        error_code=ErrorCode.INVALID_REQUEST,
-        replica_election_results=[
-            ReplicaElectionResult(
-                topic=topic.topic,
-                partition_result=[
-                    PartitionResult(
-                        partition_id=partition,
-                        error_code=ErrorCode.INVALID_REQUEST,
-                        error_message=message,
-                    )
-                    for partition in topic.partitions
-                ],
-            )
-            for topic in request.topic_partitions or ()
-        ],
-    )
-
-
-def _elect(
-    context: DecisionContext, topic: str, partition: int, is_unclean: bool
-) -> PartitionResult:
+def _elect(context: DecisionContext, topic: str, partition: int, kind: int) -> PartitionResult:
     part = PartitionResult(partition_id=partition, error_message=None)
     try:
+        if kind not in _TYPES:
+            raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {kind}")
+        is_unclean = kind == _UNCLEAN
         context.partitions.elect_one(context.decision, topic, partition, is_unclean=is_unclean)
     except ApiError as error:
         part.error_code, part.error_message = error.code, error.message
