@@ -28,7 +28,8 @@ def test_every_file_of_the_controller_belongs_to_a_forwarded_api() -> None:
     forwarded = {
         name
         for name in MODULES
-        if hasattr(importlib.import_module(f"{apis.__name__}.{name}"), "forward")
+        if {"forward", "forward_to_controller"}
+        & vars(importlib.import_module(f"{apis.__name__}.{name}")).keys()
     }
     assert _files(controller_apis.__file__) == forwarded
 
