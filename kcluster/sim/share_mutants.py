@@ -137,10 +137,16 @@ def _keeps_the_first_connection(was: Any) -> Any:
     return session_of
 
 
+def _confirming(fetch: Any) -> Any:
+    """Whether each fetch of this broker waits for a confirmation. A fetch has no room for it."""
+    return vars(fetch._shares).setdefault("confirming", {})
+
+
 def _notes_why_it_waits(was: Any) -> Any:
     def look(self: Any, *arguments: Any) -> Any:
-        ready, self.is_confirming = was(self, *arguments)
-        return ready, self.is_confirming
+        ready, is_confirming = was(self, *arguments)
+        _confirming(self)[self] = is_confirming
+        return ready, is_confirming
 
     return look
 
@@ -148,7 +154,7 @@ def _notes_why_it_waits(was: Any) -> Any:
 def _wakes_only_for_confirmations(was: Any) -> Any:
     def wake(self: Any) -> None:
         for fetch in self.fetches:
-            if getattr(fetch, "is_confirming", True):
+            if _confirming(fetch).get(fetch, True):
                 fetch.wake()
 
     return wake
