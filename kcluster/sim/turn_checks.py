@@ -93,9 +93,9 @@ class TurnChecks:
     def broker(self, process: Process, core: Any, events: list[Event]) -> None:
         self._in_time(process, core, events)
         self._dead_before = known_dead(self._dead.get(process.id, {}), events)
-        members = process.see("members")
-        if members is not None:
-            self._dead[process.id] = dict(members._dead)
+        peers = process.see("peers")
+        if peers is not None:
+            self._dead[process.id] = dict(peers._dead)
         self._made_before = self._made.get(process.id, set())
         self._made[process.id] = _made(process.see("connections"))
         has_image = has_delta = False
