@@ -131,7 +131,7 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     ready = SimpleNamespace(parts=[b"answer"], header=SimpleNamespace(correlation_id=ASKED[1]))
     core.connections.of(ASKED[0]).calls.extend([waiting, ready])
     checks.broker(other, core, [])
-    core.members._dead[leader.id] = leader.incarnation
+    core.peers._dead[leader.id] = leader.incarnation
     checks.broker(other, core, [died(leader.id, leader.incarnation)])
     checks.check_response(other.id, m.MetadataRequest(), answer, ASKED)
     with pytest.raises(InvariantViolated, match="known to have ended"):
