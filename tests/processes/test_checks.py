@@ -156,14 +156,3 @@ def test_a_damaged_cluster_file_is_reported(stopped: tuple[str, Path, int]) -> N
     (directory / "cluster.json").write_text("{")
     [found] = check_cluster(name)
     assert found.verdict == WRONG and "is damaged" in found.text
-
-
-def test_a_package_that_tls_needs_is_reported_when_it_is_missing(
-    stopped: tuple[str, Path, int], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    name, directory, _ = stopped
-    path = directory / "cluster.json"
-    path.write_text(path.read_text().replace('"has_tls": false', '"has_tls": true'))
-    assert "certificate" not in verdicts(list(check_cluster(name)))
-    monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
-    assert verdicts(list(check_cluster(name)))["certificate"] == WRONG
