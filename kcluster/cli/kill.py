@@ -33,7 +33,7 @@ from kcluster.cli.options import (
     parse_partition,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.cli.verdict import as_json, command_of, conclude, print_report
+from kcluster.cli.verdict import as_json, command_of, conclude, exit_code, print_report
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
     EXIT_INTERRUPTED,
@@ -234,7 +234,7 @@ def _carry_out(cluster: str, plan: KillPlan, command: str, output_format: Format
 
 def _exit_code(result: KillResult) -> int:
     """Return the exit code of the run, or raise its error. Lost records count before all else."""
-    check_code = 0 if result.check is None else result.check.exit_code
+    check_code = 0 if result.check is None else exit_code(result.check)
     if check_code == EXIT_CHECK_FAILED:
         if result.error is not None:
             output.error(result.error)

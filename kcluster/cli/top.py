@@ -211,9 +211,6 @@ def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
 
     The report is that of `kcluster load`.
     """
-    import msgspec
-
-    from kcluster.chaos.report import Report
     from kcluster.cli.verdict import print_report
 
     if load.is_alive():
@@ -226,7 +223,7 @@ def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
     if load.is_alive():
         load.kill()
         output.note("the load was stopped before it could check for lost records")
-    elif load.report:
-        print_report(msgspec.json.decode(load.report, type=Report))
+    elif load.report is not None:
+        print_report(load.report)
     else:
         output.note(f"the load could not check for lost records: {load.problem}")

@@ -22,8 +22,9 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
     """`name` stands for the cluster in the title of the page. Each tab runs the command line of
     this process again, so that all other options of `top` apply to it."""
     extras.require("web", "--web")
-    from kcluster.tui.ending import SIGNALS, Ending
+    from kcluster.tui.ending import Ending
     from kcluster.tui.web.server import Server
+    from kcluster.world.signals import ENDING_SIGNALS
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")
     with listen(host, port or 0, is_read_only=is_read_only) as listener:
@@ -46,7 +47,7 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
             output.note("Ctrl-C stops this server, and the cluster keeps running")
 
         # A signal that is ignored, as under nohup, stays so.
-        numbers = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]
+        numbers = [each for each in ENDING_SIGNALS if signal.getsignal(each) is not signal.SIG_IGN]
         with Ending(numbers, exit_code=0) as ending:
             asyncio.run(server.serve(listener, ending, announce))
 

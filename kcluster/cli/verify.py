@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 import typer
@@ -15,14 +15,13 @@ from kcluster.cli.options import (
     Format,
     OutputFormat,
 )
-from kcluster.errors import EXIT_CHECK_FAILED, CheckFailed, CorruptLogError, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED
 from kcluster.model import COORDINATOR, counted, output_id
-from kcluster.processes.workdir import holder
 from kcluster.supervisor_client.find import recorded_cluster
 
 if TYPE_CHECKING:
     from kcluster.files.checked_replica import Damage
-    from kcluster.files.verify import Cluster, Report
+    from kcluster.files.verify import Report
 
 app = typer.Typer()
 
@@ -55,8 +54,9 @@ def verify(
 def check(cluster: str) -> Report:
     """Check all files of a cluster, with a progress bar on a terminal."""
     from kcluster.files import verify as checking
+    from kcluster.files.verify_target import target_of
 
-    target = _target(cluster)
+    target = target_of(cluster)
     if output.is_quiet() or not sys.stderr.isatty():
         return checking.verify(target, None)
     from rich.progress import Progress
@@ -68,38 +68,6 @@ def check(cluster: str) -> Report:
             bar.update(task, description=partition, completed=done, total=max(total, 1))
 
         return checking.verify(target, progress)
-
-
-def _target(name: str) -> Cluster:
-    from kcluster.files import verify as checking
-    from kcluster.observe.composing import ask_broker_reports, read_image
-    from kcluster.supervisor_client.control import BusClient
-    from kcluster.supervisor_client.find import connect
-
-    directory, cluster_file = recorded_cluster(name)
-    brokers = [broker.id for broker in cluster_file.brokers]
-    if holder(directory) is not None:
-        control, servers = connect(name), BusClient()
-        image = read_image(servers, control.states())
-        if image is None:
-            raise UsageError(f"no process of cluster {name} answers",
-                             "its metadata comes from the coordinator or a broker",
-                             f"kcluster status -c {name}")  # fmt: skip
-
-        def replica_states() -> Any:
-            reports = ask_broker_reports(servers, control.states())
-            return {id: report.replicas for id, report in reports.items()}
-
-        return checking.Cluster(
-            name, directory, brokers, image, replica_states, cluster_file.options
-        )
-    try:
-        image = checking.read_metadata(directory / "coordinator")
-    except CorruptLogError as error:
-        raise CheckFailed(
-            "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator"
-        ) from error
-    return checking.Cluster(name, directory, brokers, image, options=cluster_file.options)
 
 
 def _row(damage: Damage) -> list[object]:

@@ -1,7 +1,7 @@
 """Keeps the exception of a signal handler, such as KeyboardInterrupt, out of the client's code.
 
 Python raises it between any two lines. In the middle of a step, that would lose a request, a
-response or a record. So while a client is open, each handler of SIGNALS is wrapped:
+response or a record. So while a client is open, each handler of ENDING_SIGNALS is wrapped:
 
     signal --> the handler runs at once --raises--> is the main thread in a shielded function?
                  no:  the exception is raised
@@ -28,11 +28,10 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 from kcluster import clock
 from kcluster.client.arguments import Arguments
+from kcluster.world.signals import ENDING_SIGNALS
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
-
-SIGNALS: Final = (SIGINT, SIGTERM, SIGHUP)
 
 HELD_S_MAX: Final = 1.0
 """When an exception has been held for this time, that of the next signal is raised anywhere."""
@@ -50,7 +49,7 @@ _shielded: Final[set[CodeType]] = set()
 _clients: Final[dict[int, weakref.ref[Interruptible]]] = {}
 """The open clients, by their `id`."""
 _handlers: list[object] = []
-"""The handlers of SIGNALS after the last call of `wrap_handlers`."""
+"""The handlers of ENDING_SIGNALS after the last call of `wrap_handlers`."""
 
 
 # --- shields
@@ -166,16 +165,16 @@ class _Wrapper:
 def wrap_handlers() -> None:
     """Wrap the handlers that the program has set since the last call. Only the main thread can."""
     get = _signal.getsignal
-    handlers = [get(SIGINT), get(SIGTERM), get(SIGHUP)]  # SIGNALS, without the time for a loop
+    handlers = [get(SIGINT), get(SIGTERM), get(SIGHUP)]  # a loop would take longer
     if handlers == _handlers or not (_clients and _is_main_thread()):
         return
-    for number, handler in zip(SIGNALS, handlers, strict=True):
+    for number, handler in zip(ENDING_SIGNALS, handlers, strict=True):
         # The handlers of asyncio raise nothing at first, and it only removes them if it finds them.
         module = getattr(getattr(handler, "func", handler), "__module__", None) or ""
         if callable(handler) and module != __name__ and not module.startswith("asyncio."):
             with contextlib.suppress(ValueError):  # Only the main interpreter can set handlers.
                 _signal.signal(number, _Wrapper(handler))
-    _handlers[:] = map(_signal.getsignal, SIGNALS)
+    _handlers[:] = map(_signal.getsignal, ENDING_SIGNALS)
 
 
 def opened(client: Interruptible) -> None:
@@ -189,6 +188,6 @@ def closed(client: Interruptible) -> None:
     _clients.pop(id(client), None)
     if not _clients and _is_main_thread():
         _handlers.clear()
-        for number in SIGNALS:
+        for number in ENDING_SIGNALS:
             if isinstance(wrapper := _signal.getsignal(number), _Wrapper):
                 _signal.signal(number, wrapper.handler)

@@ -63,7 +63,7 @@ def run(arguments: ServerArguments) -> int:
     )
     # CPU time, because elapsed time would include other programs on a busy machine.
     core.admission.stopwatch = time.thread_time_ns
-    core.known.security = arguments.security
+    core.state.security = arguments.security
     if arguments.security.mechanisms:
         from kcluster.processes.sign_in import require_sign_in  # noqa: PLC0415 - rarely needed
 

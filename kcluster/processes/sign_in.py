@@ -17,8 +17,8 @@ SECRET_BYTES = 32
 
 def require_sign_in(core: BrokerCore, runtime: ServerRuntime, security_dir: Path) -> None:
     """Raises UsageError when the file with the keys for tokens cannot be used."""
-    has_tokens = "OAUTHBEARER" in core.known.security.mechanisms
-    url = core.known.settings.text(SETTING) if has_tokens else ""
+    has_tokens = "OAUTHBEARER" in core.state.security.mechanisms
+    url = core.state.settings.text(SETTING) if has_tokens else ""
     try:
         secret = salt_secret(security_dir)
     except OSError as error:  # the broker also has to start on a full disk

@@ -18,7 +18,7 @@ import msgspec
 
 from kcluster.core.turn import Core, DiskOperation, Event, StoodStill, Timer, Turn, run_turn
 from kcluster.errors import DiskError
-from kcluster.model import TopicPartition
+from kcluster.model import COORDINATOR, TopicPartition
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import Frames
 from kcluster.sim.scheduler import MS, Scheduler, draw
@@ -227,8 +227,11 @@ class Process:
         return self.world.failed_appends if self.world is not None else []
 
     def see(self, name: str) -> Any:
-        """An attribute of the state machine, for checks. None when the process does not run."""
-        return getattr(self.core, name, None)
+        """An attribute of the state machine, for checks. None when the process does not run, and
+        for the controller if only brokers have the attribute."""
+        if self.core is None or self.id == COORDINATOR:
+            return getattr(self.core, name, None)
+        return getattr(self.core, name)
 
     def replica(self, tp: TopicPartition) -> Any:
         """A broker's replica of a partition. None when it has none, or does not run."""

@@ -18,8 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NoReturn, Self
 
 from kcluster.tui.outbox import Outbox
-
-SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+from kcluster.world.signals import ENDING_SIGNALS
 
 GRACE_S: Final = 1.4
 RESTORE_S: Final = 0.2
@@ -41,7 +40,9 @@ RESTORE: Final = (
 class Ending:
     """In its `with` block, the process ends in time after one of the signals."""
 
-    def __init__(self, signals: Iterable[int] = SIGNALS, *, exit_code: int | None = None) -> None:
+    def __init__(
+        self, signals: Iterable[int] = ENDING_SIGNALS, *, exit_code: int | None = None
+    ) -> None:
         """`exit_code` is that of a process that had to be ended; by default 128 plus the signal."""
         self.signal = 0
         """The first signal that has arrived, or 0."""

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from kcluster.client import AsyncAdmin, Consumer, Producer, interrupts
+from kcluster.world.signals import ENDING_SIGNALS
 from tests.client.test_arguments import NoBroker
 
 
@@ -43,7 +44,7 @@ def ctrl_c() -> None:
 @pytest.fixture(autouse=True)
 def _own_handlers(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(interrupts, "_clients", {})
-    before = {number: signal.getsignal(number) for number in interrupts.SIGNALS}
+    before = {number: signal.getsignal(number) for number in ENDING_SIGNALS}
     signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     for number, handler in before.items():

@@ -245,11 +245,6 @@ class BrokerCore:
     # --- for the process and the simulator ------------------------------------------------
 
     @property
-    def known(self) -> BrokerState:
-        """The former name of `state`, which `processes/` still uses."""
-        return self.state
-
-    @property
     def epoch(self) -> int:
         """The broker epoch, -1 while it is not registered."""
         return self.state.broker_epoch
