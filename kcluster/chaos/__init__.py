@@ -17,7 +17,7 @@ The load
     seen            the records that the readers received
     kills           kills brokers again and again
     leader_ahead    kills a leader while its followers lack its newest records
-    published       lets screens show the figures and the verdict
+    published       lets the TUI show the figures and the verdict
 
 Scenarios
     scenario_run    runs a scenario with its load, and returns the report: begin here
@@ -26,6 +26,7 @@ Scenarios
     scenario_steps  runs the commands of a scenario when they are due
 
 The verdict
+    load_judge      gives a finished load to the judges, and builds its report: begin here
     replicas        reads the batches of each replica
     judge, transaction_judge, share_judge
                     compare all of these, and find lost, duplicated and reordered records

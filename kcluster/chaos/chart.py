@@ -58,9 +58,7 @@ class _Chart:
     def __init__(self, report: Report, course: Course) -> None:
         self._report = report
         self._course = course
-        samples = course.samples
-        sampled_ms = len(samples.acknowledged) * samples.interval_ms
-        self._until_ms = max(int(report.load.seconds * 1000), sampled_ms, 1)
+        self._until_ms = max(course.samples.until_ms(report.load.seconds), 1)
 
     def _x(self, at_ms: float) -> float:
         part = min(max(at_ms / self._until_ms, 0), 1)

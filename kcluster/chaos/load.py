@@ -1,4 +1,4 @@
-"""Writes and reads records while faults happen, then checks every replica for lost records.
+"""Writes and reads records while faults happen. `load_judge` then checks every replica.
 
     Load(plan, cluster)
       .prepare()      creates the topic, and notes the current end of each partition
@@ -17,53 +17,33 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from kcluster.chaos import findings, transaction_judge
 from kcluster.chaos.client_thread import ClientThread
-from kcluster.chaos.faults import faults_during, time_of_day
-from kcluster.chaos.findings import FINDINGS_MAX
-from kcluster.chaos.judge import Judge, Replica
 from kcluster.chaos.ledger import Meter, Stream
-from kcluster.chaos.marks import marks_of
+from kcluster.chaos.load_judge import judge_load
 from kcluster.chaos.plan import LoadPlan
 from kcluster.chaos.published import Publication
 from kcluster.chaos.reader import Reader
-from kcluster.chaos.replicas import BEHIND_S, Batch, Unreadable, from_broker, from_files
 from kcluster.chaos.report import (
-    Course,
     Figures,
     LoadSettings,
-    ReplicaReport,
     Report,
-    ShareCounts,
-    make_report,
-    with_faults,
 )
 from kcluster.chaos.seen import Seen
 from kcluster.chaos.topic import AGAIN_S, Topic
-from kcluster.chaos.transaction_judge import History, Reading
+from kcluster.chaos.transaction_judge import History
 from kcluster.chaos.transaction_writer import TransactionWriter
 from kcluster.chaos.workload import Workload
 from kcluster.chaos.writer import Writer
-from kcluster.check import groups
 from kcluster.check.groups import GroupHistory
 from kcluster.client.admin import Admin, admin_for
 from kcluster.client.connect import Target
 from kcluster.client_core.producer import ProducerSettings
-from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
-from kcluster.errors import CorruptLogError, UsageError
-from kcluster.model import SHARE_STATE_TOPIC, TopicPartition, counted
-from kcluster.observe.fault_history import count_struck
-from kcluster.processes.journal import read_events
+from kcluster.errors import UsageError
 from kcluster.processes.waiting import wall_ms
-from kcluster.processes.workdir import locate
-from kcluster.wire.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.chaos.share_group import ShareGroup
@@ -78,7 +58,7 @@ READY_S: Final = 15.0
 
 
 @dataclass(slots=True)
-class _End:
+class PartitionEnd:
     """State of a partition after the writing. Offsets are -1 if no broker answered."""
 
     leader: int = -1
@@ -103,25 +83,25 @@ class Load:
         is the command line that has started the load. The TUI shows it."""
         self.plan = plan
         self.notes: list[str] = []
-        self._cluster, self._bootstrap = cluster, bootstrap
-        self._is_local = bootstrap is None
+        self.cluster, self._bootstrap = cluster, bootstrap
+        self.is_local = bootstrap is None
         """Whether the files of the brokers can be read."""
-        self._target = target or Target(bootstrap, cluster if self._is_local else None)
+        self._target = target or Target(bootstrap, cluster if self.is_local else None)
         self._run = os.urandom(4).hex()
-        self._topic = Topic(plan.topic)
+        self.topic = Topic(plan.topic)
         self._stops_writing = threading.Event()
         self._stops_reading = threading.Event()
         self._writers: list[Writer | TransactionWriter] = []
         self._readers: list[Reader] = []
-        self._share: ShareGroup | None = None
-        self._groups = GroupHistory()
+        self.share: ShareGroup | None = None
+        self.groups = GroupHistory()
         self._started = 0.0
         self._seconds = 0.0
         self._stopped_ms = 0
-        self._is_drained = False
-        self._is_read_again = False
+        self.is_drained = False
+        self.is_read_again = False
         self._has_crashed = False
-        self._command = command
+        self.command = command
         self._publication: Publication | None = None
         self._figures: Figures | None = None
         """The last ones that `tick` has returned."""
@@ -133,31 +113,31 @@ class Load:
         """Create the topic if it does not exist. UsageError if that fails."""
         plan = self.plan
         with admin_for(self._target) as admin:
-            partitions = self._topic.ensure(admin, plan.partitions, plan.replication_factor)
-            begins = self._topic.await_ends(admin, partitions)
+            partitions = self.topic.ensure(admin, plan.partitions, plan.replication_factor)
+            begins = self.topic.await_ends(admin, partitions)
         self.workload = Workload(self._run, plan.topic, partitions, plan.producers, plan.size)
         self.streams = [Stream() for _ in range(self.workload.streams)]
         self.meter = Meter(partitions)
-        self._begins = begins
+        self.begins = begins
         # Twice as many offsets as records, because others may write to the topic as well.
         offsets_max = 2 * SENDS_MAX // partitions
-        self._seen = [Seen(begin, offsets_max) for begin in begins]
-        self._seen_again = [Seen(begin, offsets_max) for begin in begins]
+        self.seen = [Seen(begin, offsets_max) for begin in begins]
+        self.seen_again = [Seen(begin, offsets_max) for begin in begins]
         """What a new consumer receives after the load; only with transactions."""
         if plan.has_share_group:
             from kcluster.chaos.share_group import ShareGroup  # noqa: PLC0415 - only for --share
 
             name = f"load-{self._run}"
-            self._share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
-            self._share.prepare(self._isolation_level)
+            self.share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
+            self.share.prepare(self._isolation_level)
 
     def _reader(self, number: int) -> Reader:
-        common = number, self._target, self.workload, self._seen, self.meter, self._stops_reading
-        if self._share is None:
-            return Reader(*common, self.plan.group, self._groups, self._isolation_level)
+        common = number, self._target, self.workload, self.seen, self.meter, self._stops_reading
+        if self.share is None:
+            return Reader(*common, self.plan.group, self.groups, self._isolation_level)
         from kcluster.chaos.share_reader import ShareReader  # noqa: PLC0415 - only for --share
 
-        return ShareReader(*common, self._share.name, self._share.deliveries)
+        return ShareReader(*common, self.share.name, self.share.deliveries)
 
     def start(self) -> None:
         plan = self.plan
@@ -187,9 +167,9 @@ class Load:
         self._started = time.monotonic()
         for writer in self._writers:
             writer.start()
-        if self._is_local:
+        if self.is_local:
             self._publication = Publication(
-                self._cluster, self._run, self._command, plan.topic, self._look
+                self.cluster, self._run, self.command, plan.topic, self._phase_and_figures
             )
             self._publication.start()
 
@@ -227,8 +207,8 @@ class Load:
         )
         return self._figures
 
-    def _look(self) -> tuple[str, Figures]:
-        """The phase and the figures for screens."""
+    def _phase_and_figures(self) -> tuple[str, Figures]:
+        """The phase and the figures for the TUI."""
         is_ending = self._stops_writing.is_set()
         figures = self._figures
         if figures is None or (figures is self._published and not is_ending):
@@ -257,15 +237,15 @@ class Load:
             self._note_breaks(writer)
             if writer.is_full:
                 self.notes.append(f"{writer.name} stopped after its maximum number of records")
-        self._ends = [_End() for _ in range(self.workload.partitions)]
-        with self._admin(settle_s) as admin:
+        self.ends = [PartitionEnd() for _ in range(self.workload.partitions)]
+        with self.connect(settle_s) as admin:
             if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
             else:
                 self._await_in_sync(admin, settle_s)
                 self._update_ends(admin)
         self._finish_reading(settle_s)
-        with self._admin(0) as admin:
+        with self.connect(0) as admin:
             if admin is not None:
                 # Records in flight may have been appended since, and readers may have read them.
                 self._update_ends(admin)
@@ -273,7 +253,7 @@ class Load:
             self._read_again(settle_s)
         self.notes += [
             f"the high watermark of {self.plan.topic}-{partition} is not known"
-            for partition, end in enumerate(self._ends)
+            for partition, end in enumerate(self.ends)
             if end.high_watermark < 0
         ]
 
@@ -289,7 +269,7 @@ class Load:
     def _await_in_sync(self, admin: Admin, settle_s: float) -> None:
         deadline = time.monotonic() + settle_s
         while True:
-            states = self._topic.states(admin)
+            states = self.topic.states(admin)
             behind = [
                 f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
                 f" {sorted(state.isr)} of {sorted(state.replicas)}"
@@ -305,10 +285,10 @@ class Load:
 
     def _update_ends(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers answer."""
-        states = self._topic.states(admin)[: len(self._ends)]
-        found = self._topic.offsets(admin, states)
+        states = self.topic.states(admin)[: len(self.ends)]
+        found = self.topic.offsets(admin, states)
         for state in states:
-            end = self._ends[state.index]
+            end = self.ends[state.index]
             end.leader = state.leader
             end.replicas = sorted(state.replicas)
             end.isr = sorted(state.isr)
@@ -316,7 +296,7 @@ class Load:
                 end.log_start_offset, end.high_watermark = found[state.index]
 
     @contextlib.contextmanager
-    def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
+    def connect(self, timeout_s: float) -> Iterator[Admin | None]:
         """An open connection to the cluster; None if no broker runs within the time limit."""
         deadline = time.monotonic() + timeout_s
         while True:
@@ -335,15 +315,15 @@ class Load:
         """Read the topic with a new consumer, which must receive what the others did."""
         stops = threading.Event()
         reader = Reader(
-            self.plan.readers, self._target, self.workload, self._seen_again, self.meter, stops,
+            self.plan.readers, self._target, self.workload, self.seen_again, self.meter, stops,
             isolation_level=self._isolation_level,
         )  # fmt: skip
         reader.start()
-        self._is_read_again = self._await_ends(self._seen_again, settle_s)
+        self.is_read_again = self._await_ends(self.seen_again, settle_s)
         stops.set()
         reader.join(READY_S)
         self._note_breaks(reader)
-        if not self._is_read_again:
+        if not self.is_read_again:
             self.notes.append(f"a new consumer did not reach the end in {settle_s:g} s")
 
     def _await_ends(self, reading: list[Seen], settle_s: float) -> bool:
@@ -352,29 +332,29 @@ class Load:
         while time.monotonic() < deadline:
             if all(
                 seen.next_offset >= end.high_watermark >= 0
-                for seen, end in zip(reading, self._ends, strict=True)
+                for seen, end in zip(reading, self.ends, strict=True)
             ):
                 return True
             time.sleep(AGAIN_S)
         return False
 
     def _finish_reading(self, settle_s: float) -> None:
-        if self._share is not None:
-            ends = [end.high_watermark for end in self._ends]
-            self._is_drained = self._share.await_ends(ends, settle_s)
+        if self.share is not None:
+            ends = [end.high_watermark for end in self.ends]
+            self.is_drained = self.share.await_ends(ends, settle_s)
         elif self._readers:
-            self._is_drained = self._await_ends(self._seen, settle_s)
+            self.is_drained = self._await_ends(self.seen, settle_s)
         self._stops_reading.set()
         for reader in self._readers:
             reader.join(READY_S)
             self._note_breaks(reader)
-        if self._share is not None and (problem := self._share.delete()):
+        if self.share is not None and (problem := self.share.delete()):
             self.notes.append(problem)
-        if not self._is_drained:
+        if not self.is_drained:
             self.meter.reader_waits.end(self.meter.at_ms(time.monotonic_ns()))
-        if any(seen.is_cut for seen in self._seen):
+        if any(seen.is_cut for seen in self.seen):
             self.notes.append("the topic has more records than can be checked against the readers")
-        if self._readers and not self._is_drained:
+        if self._readers and not self.is_drained:
             self.notes.append(f"the readers did not reach the end in {settle_s:g} s")
 
     # --- the result
@@ -383,220 +363,48 @@ class Load:
         """Read every replica, and compare it with the sent records. The report lists replicas that
         could not be read. It counts the faults until the wall clock time `over_ms`, by default
         until the end of the writing."""
-        plan = self.plan
-        judge = Judge(self.workload, self.streams, plan.acks)
-        scanned: list[ReplicaReport] = []
-        logs: list[Sequence[int]] = []
-        directories = self._directories()
-        with contextlib.ExitStack() as stack:
-            admin = None
-            if not self._is_local:
-                admin = stack.enter_context(self._admin(0))
-            for partition, end in enumerate(self._ends):
-                tp = TopicPartition(plan.topic, partition)
-                if admin is not None:
-                    self._follow_leader(admin, partition)
-                brokers = end.replicas or [
-                    broker for broker, path in directories.items() if (path / str(tp)).is_dir()
-                ]
-                replicas = [
-                    Replica(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
-                    for broker in brokers
-                ]
-                for replica in replicas:
-                    replica.batches = self._batches(admin, directories, tp, end, replica)
-                tokens = judge.partition(
-                    tp,
-                    self._begins[partition],
-                    max(end.log_start_offset, 0),
-                    replicas,
-                    self._seen[partition] if self._readers and not plan.has_transactions else None,
-                    is_drained=self._is_drained and self._share is None,
-                )
-                if self._share is not None:
-                    logs.append(
-                        self._seen_again[partition].tokens if plan.has_transactions else tokens
-                    )
-                scanned += [
-                    ReplicaReport(
-                        partition,
-                        replica.broker,
-                        replica.broker == end.leader,
-                        replica.is_in_sync,
-                        replica.records,
-                        replica.end_offset,
-                        replica.problem,
-                    )
-                    for replica in replicas
-                ]
-        if plan.has_transactions:
-            self._judge_transactions(judge)
-        share = self._judge_share_group(judge, logs)
-        for name, example in groups.find(self._groups, {}):
-            judge.verdict.anomalies.add(name, example)
-        repeated = sum(seen.repeated for seen in self._seen)
-        is_settled = all(
-            end.leader >= 0 and end.isr == end.replicas and end.high_watermark >= 0
-            for end in self._ends
-        )
-        settings = self._settings()
-        events = list(self._events())
-        begun_ms, samples = self.meter.begun_ms, self.meter.sampler.samples()
-        until_ms = max(int(self.seconds * 1000), len(samples.acknowledged) * samples.interval_ms)
-        faults = faults_during(events, begun_ms, until_ms, time_of_day)
-        found = findings.find(
-            judge.verdict,
-            plan.topic,
-            findings.Producer(settings.acks, settings.is_idempotent),
-            events,
-            begun_ms,
-            time_of_day,
-            faults,
-        )
-        notes = [*self.notes]
-        if (left_out := len(found) - FINDINGS_MAX) > 0:
-            notes.append(f"{counted(left_out, 'place')} with fewer records are not listed")
-        report = make_report(
-            settings,
-            self.meter,
-            judge.verdict,
-            scanned,
-            notes,
-            repeated,
-            is_settled=is_settled
-            and (self._is_drained or not self._readers)
-            and (self._is_read_again or not plan.has_transactions)
-            and not self._has_crashed,
-            transactions=transaction_judge.counts(self._histories)
-            if plan.has_transactions
-            else None,
-            findings=found[:FINDINGS_MAX],
-            course=Course(
-                begun_ms,
-                samples,
-                faults,
-                marks_of(events, found, plan.topic, begun_ms, until_ms),
-            ),
-            without_promise=findings.without_promise(events, plan.topic, begun_ms),
-            share=share,
-            has_lost_share_state=bool(
-                findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)
-            ),
-        )
-        report = msgspec.structs.replace(report, command=self._command)
-        if self._is_local:
-            last_ms = self._stopped_ms if over_ms is None else over_ms
-            struck = count_struck(events, begun_ms, last_ms)
-            report = with_faults(report, struck, plan.min_faults, has_program=has_program)
+        last_ms = self._stopped_ms if over_ms is None else over_ms
+        report = judge_load(self, last_ms, has_program=has_program)
         if self._publication is not None:
             self._publication.conclude(report)
         return report
 
-    def _events(self) -> Iterator[ClusterEvent]:
-        """The journal of the cluster; empty if that is on another machine."""
-        if self._is_local:
-            yield from read_events(locate(self._cluster) / "logs")
-
-    def _judge_transactions(self, judge: Judge) -> None:
-        transaction_judge.check(
-            judge.verdict,
-            self.workload,
-            self._histories,
-            [
-                Reading("the readers", self._seen, self._is_drained and self._share is None),
-                Reading("a new consumer", self._seen_again, self._is_read_again),
-            ],
-            [end.log_start_offset for end in self._ends],
-            judge.flags,
+    @property
+    def is_settled(self) -> bool:
+        """Whether `finish` has seen a leader and a full ISR in each partition, and all readers at
+        the end."""
+        return (
+            all(
+                end.leader >= 0 and end.isr == end.replicas and end.high_watermark >= 0
+                for end in self.ends
+            )
+            and (self.is_drained or not self._readers)
+            and (self.is_read_again or not self.plan.has_transactions)
+            and not self._has_crashed
         )
 
-    def _judge_share_group(self, judge: Judge, tokens: list[Sequence[int]]) -> ShareCounts | None:
-        """`tokens` has the records that the group had to deliver, by partition."""
-        share = self._share
-        if share is None:
-            return None
-        from kcluster.chaos.share_judge import Log, check  # noqa: PLC0415 - only for --share
-
-        logs = [
-            Log(own, end.log_start_offset, start)
-            for own, end, start in zip(tokens, self._ends, share.start_offsets, strict=True)
-        ]
-        return check(judge.verdict, self.plan.topic, share.deliveries, logs, share.delivery_limit)
-
     @property
-    def _histories(self) -> list[History]:
+    def histories(self) -> list[History]:
         return [each.history for each in self._writers if isinstance(each, TransactionWriter)]
 
     @property
     def _isolation_level(self) -> str:
         return "read_committed" if self.plan.has_transactions else "read_uncommitted"
 
-    def _follow_leader(self, admin: Admin, partition: int) -> None:
-        """Update the leader of a partition, which may have changed since all replicas were in sync.
-        A broker may refuse to serve consumers from a follower, so the report has to know which
-        replica leads."""
-        for state in self._topic.states(admin):
-            if state.index == partition and state.leader >= 0:
-                self._ends[partition].leader = state.leader
-
-    def _settings(self) -> LoadSettings:
+    def settings(self) -> LoadSettings:
         plan = self.plan
         return LoadSettings(
-            self._bootstrap or self._cluster,
+            self._bootstrap or self.cluster,
             plan.topic,
             self._run,
             plan.acks,
             plan.is_idempotent and plan.acks == -1,
             plan.producers,
             plan.readers,
-            plan.group if self._share is None else self._share.name,
+            plan.group if self.share is None else self.share.name,
             plan.rate,
             self.workload.size,
             self.workload.partitions,
             self.seconds,
             plan.has_transactions,
         )
-
-    def _batches(
-        self,
-        admin: Admin | None,
-        directories: dict[int, Path],
-        tp: TopicPartition,
-        end: _End,
-        replica: Replica,
-    ) -> Iterator[Batch]:
-        if not self._is_local:
-            if admin is None or end.high_watermark < 0:
-                raise Unreadable(f"the high watermark of {tp} is not known")
-            begin = max(end.log_start_offset, 0)
-            behind_s = BEHIND_S if replica.is_in_sync else 0.0
-            yield from from_broker(admin, replica.broker, tp, begin, end.high_watermark, behind_s)
-            return
-        if replica.broker not in directories:
-            raise Unreadable(f"broker {replica.broker} has no directory on this machine")
-        directory = directories[replica.broker]
-        end_offset = end.high_watermark if end.high_watermark >= 0 else None
-        if not replica.is_in_sync:
-            # Records above its own high watermark may still be truncated by its next leader.
-            own = _high_watermark(directory, tp)
-            end_offset = own if end_offset is None else min(own, end_offset)
-        yield from from_files(directory / str(tp), end_offset)
-
-    def _directories(self) -> dict[int, Path]:
-        """Log directories by broker id, if the cluster is on this machine. It need not run."""
-        if not self._is_local:
-            return {}
-        found = {}
-        for path in locate(self._cluster).glob("broker-*"):
-            number = path.name.removeprefix("broker-")
-            if number.isdecimal() and path.is_dir():
-                found[int(number)] = path
-        return found
-
-
-def _high_watermark(directory: Path, tp: TopicPartition) -> int:
-    """The high watermark in a broker's checkpoint file; 0 if it is not there."""
-    try:
-        return parse_offsets((directory / HIGH_WATERMARKS).read_bytes()).get(tp, 0)
-    except (OSError, CorruptLogError):
-        return 0

@@ -229,6 +229,7 @@ def make_report(
     without_promise: Collection[int] = (),
     share: ShareCounts | None = None,
     has_lost_share_state: bool = False,
+    command: str = "",
 ) -> Report:
     """`is_settled`: at the end, every partition had a leader and a full ISR, and the readers had
     reached the end. `without_promise` has the partitions that had an unclean election.
@@ -290,6 +291,7 @@ def make_report(
         meter.reader_waits.waits.outage() if has_waits and load.readers else None,
         course,
         found.counts.get("diverged-logs", 0),
+        command,
         share=share,
     )
 

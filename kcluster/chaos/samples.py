@@ -30,6 +30,10 @@ class Samples(msgspec.Struct, frozen=True):
     """Time from send to acknowledgement; null when nothing was acknowledged."""
     p99_ms: list[float | None]
 
+    def until_ms(self, seconds: float) -> int:
+        """The end of the time line of a load that has written for `seconds`."""
+        return max(int(seconds * 1000), len(self.acknowledged) * self.interval_ms)
+
 
 class _Interval:
     __slots__ = ("latencies", "received")
