@@ -1,9 +1,9 @@
-"""Loads publish their figures, so that every screen of the cluster can show them.
+"""Loads publish their figures, so that every TUI of the cluster can show them.
 
-    Load --> Publication --> <cluster directory>/logs/load-PID-RUN.json --> loads_of --> screens
+    Load --> Publication --> <cluster directory>/logs/load-PID-RUN.json --> loads_of --> TUIs
 
 A load replaces its file twice a second. The file of a load that has ended stays for a while, with
-the verdict. `loads_of` removes old files. This module imports little, because screens need it.
+the verdict. `loads_of` removes old files. This module imports little, because the TUI needs it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ LOADS_MAX: Final = 20
 
 
 class Figures(msgspec.Struct, frozen=True):
-    """The fields of `kcluster.chaos.report.Figures` that screens show."""
+    """The fields of `kcluster.chaos.report.Figures` that the TUI shows."""
 
     seconds: float
     acknowledged: int
@@ -49,14 +49,14 @@ class Figures(msgspec.Struct, frozen=True):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """The fields of `kcluster.chaos.findings.Finding` that screens show."""
+    """The fields of `kcluster.chaos.findings.Finding` that the TUI shows."""
 
     text: str
     causes: list[str]
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The fields of `kcluster.chaos.report.Report` that screens show."""
+    """The fields of `kcluster.chaos.report.Report` that the TUI shows."""
 
     verdict: str
     acknowledged: int
@@ -94,31 +94,31 @@ class Publication(threading.Thread):
         run: str,
         command: str,
         topic: str,
-        look: Callable[[], tuple[str, object]],
+        read_figures: Callable[[], tuple[str, object]],
     ) -> None:
-        """`look` returns the phase and the current figures, with at least the fields that screens
-        show."""
+        """`read_figures` returns the phase and the current figures, with at least the fields that the TUI
+        shows."""
         super().__init__(name="published figures", daemon=True)
-        loads_of(cluster)  # removes old files, also where nobody opens a screen
+        loads_of(cluster)  # removes old files, also where nobody opens a TUI
         self._path = locate(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"
         self._first = {
             "pid": os.getpid(), "run": run, "command": command, "topic": topic,
             "begun_ms": _now_ms(),
         }  # fmt: skip
-        self._look = look
+        self._read_figures = read_figures
         self._ends = threading.Event()
 
     def run(self) -> None:
         while not self._ends.is_set():
-            self._write(*self._look())
+            self._write(*self._read_figures())
             self._ends.wait(EVERY_S)
 
     def conclude(self, verdict: object) -> None:
-        """The load is over. `verdict` has at least the fields that screens show."""
+        """The load is over. `verdict` has at least the fields that the TUI shows."""
         self._ends.set()
         self.join()
         self._write(
-            "over", self._look()[1], msgspec.convert(verdict, Verdict, from_attributes=True)
+            "over", self._read_figures()[1], msgspec.convert(verdict, Verdict, from_attributes=True)
         )
 
     def _write(self, phase: str, figures: object, verdict: Verdict | None = None) -> None:

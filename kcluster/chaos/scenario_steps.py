@@ -23,10 +23,10 @@ from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire.events import ClusterEvent
 
-LOOK_S: Final = 0.1
+POLL_S: Final = 0.1
 """How often states are compared with the conditions of steps."""
 
-FIRST_LOOK_S: Final = 0.01
+FIRST_POLL_S: Final = 0.01
 """The same in the first second, until the load is writing, so that the first step begins early."""
 
 END_S: Final = 30.0
@@ -76,15 +76,15 @@ class Steps:
         self._begun = time.monotonic()
         while not is_over():
             now_s = time.monotonic() - self._begun
-            look_s = LOOK_S if self._is_writing() or now_s > 1 else FIRST_LOOK_S
+            poll_s = POLL_S if self._is_writing() or now_s > 1 else FIRST_POLL_S
             due = next((each for each in self._due if self._is_due(each, now_s)), None)
             if due is None:
-                time.sleep(look_s)
+                time.sleep(poll_s)
                 continue
             for text in due.step.commands:
                 if not is_over():
                     self._run(text, is_over)
-            self._ended(due)
+            self._schedule_next(due)
 
     def _is_due(self, due: Due, now_s: float) -> bool:
         if due.at_s is not None:
@@ -93,7 +93,7 @@ class Steps:
             return self._is_writing()
         return bool(due.step.when) and is_reached(due.step.when, self._state(), self._topic)
 
-    def _ended(self, due: Due) -> None:
+    def _schedule_next(self, due: Due) -> None:
         now_s = time.monotonic() - self._begun
         place = self._due.index(due)
         if place + 1 < len(self._due):
@@ -115,7 +115,7 @@ class Steps:
         except UsageError as error:
             self._note(started_ms, text, error.what)
             return
-        problem = self._carry_out(words, is_over)
+        problem = self._run_command(words, is_over)
         self._note(effect_ms(self._events(started_ms), started_ms), " ".join(words), problem)
 
     def _events(self, since_ms: int) -> list[ClusterEvent]:
@@ -131,11 +131,11 @@ class Steps:
     def repair(self) -> None:
         """End all faults, and start all brokers that are down."""
         for words in (["heal"], ["start-broker", "--all"]):
-            problem = self._carry_out(words, lambda: False)
+            problem = self._run_command(words, lambda: False)
             if problem:
                 self._note(wall_ms(), " ".join(words), problem)
 
-    def _carry_out(self, words: list[str], is_over: Callable[[], bool]) -> str:
+    def _run_command(self, words: list[str], is_over: Callable[[], bool]) -> str:
         """Run a command of kcluster. Returns why it failed."""
         process = subprocess.Popen(
             command("kcluster.cli.main", *words),
@@ -145,7 +145,7 @@ class Steps:
         limit_s: float | None = None
         while True:
             try:
-                _, problem = process.communicate(timeout=LOOK_S)
+                _, problem = process.communicate(timeout=POLL_S)
                 break
             except subprocess.TimeoutExpired:
                 if limit_s is None and is_over():

@@ -81,7 +81,7 @@ class Commands:
         def act() -> None:
             if after is not None:
                 after.close()
-            self._carry_out(commands)
+            self._run_in_order(commands)
 
         self._preparing = self._start(act)
 
@@ -91,7 +91,7 @@ class Commands:
         self._threads = [each for each in self._threads if each.is_alive()]
         if self._is_closed or not self.is_ready or len(self._threads) >= RUNNING_MAX:
             return False
-        self._start(lambda: self._carry_out(commands))
+        self._start(lambda: self._run_in_order(commands))
         return True
 
     def _start(self, act: Callable[[], None]) -> threading.Thread:
@@ -158,10 +158,10 @@ class Commands:
             for process in self._running:
                 process.kill()
 
-    def _carry_out(self, commands: Sequence[str]) -> None:
+    def _run_in_order(self, commands: Sequence[str]) -> None:
         for command in commands:
             if command.endswith(" &"):
-                self._start(functools.partial(self._carry_out, [command.removesuffix(" &")]))
+                self._start(functools.partial(self._run_in_order, [command.removesuffix(" &")]))
                 continue
             ended = self._run(command)
             self._add(ended)
@@ -205,10 +205,10 @@ class Commands:
             assert process.stdout is not None
             assert process.stderr is not None
             notes = threading.Thread(
-                target=self._pass_on, args=(command, process.stderr, True), daemon=True
+                target=self._forward_lines, args=(command, process.stderr, True), daemon=True
             )
             notes.start()
-            self._pass_on(command, process.stdout, False)
+            self._forward_lines(command, process.stdout, False)
             notes.join()
             code = process.wait()
         with self._lock:
@@ -216,7 +216,7 @@ class Commands:
         verdicts = (load.verdict for load in loads_of(self._cluster) if load.pid == process.pid)
         return Ended(command, code, next((verdict.lost for verdict in verdicts if verdict), None))
 
-    def _pass_on(self, command: str, stream: IO[str], is_note: bool) -> None:
+    def _forward_lines(self, command: str, stream: IO[str], is_note: bool) -> None:
         while line := stream.readline(LINE_MAX):
             if line.strip():
                 self._add(Printed(command, line.rstrip("\n"), is_note))

@@ -5,7 +5,7 @@
     { group = "learn-slow", lag_at_least = 1000 }     a state of a consumer group
     { brokers_down = 2 }                              a state of the cluster
     { ran = "consume learn-first" }                   a command that the lesson's key x has run
-    { did = "page", about = "Groups" }                something that was done on the screen
+    { did = "page", about = "Groups" }                something that was done in the TUI
 
 A state counts only when it was different at some time since the lesson asked for it. With
 `also_before = true`, it counts at once.
@@ -89,7 +89,7 @@ class Ended:
 
 @dataclass(frozen=True, slots=True)
 class Did:
-    """The learner has pressed a key on the screen."""
+    """The learner has pressed a key in the TUI."""
 
     action: str
     """What the key means, such as kill; `page` for the letter of a page in the bar."""
@@ -176,7 +176,7 @@ def _pattern(says: str) -> str:
     )
 
 
-class OnScreen(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class KeyPressed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     did: str
     page: str = ""
     about: str = ""
@@ -312,12 +312,12 @@ class BrokersAre(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return self.brokers_down == sum(each.state != "running" for each in now.snapshot.brokers)
 
 
-HappeningCondition = EventHappens | CommandRuns | OnScreen
+HappeningCondition = EventHappens | CommandRuns | KeyPressed
 StateCondition = TopicIs | GroupIs | BrokersAre
 Condition = HappeningCondition | StateCondition
 
 KINDS: Final[Mapping[str, type[Condition]]] = {
-    "event": EventHappens, "ran": CommandRuns, "did": OnScreen, "group": GroupIs,
+    "event": EventHappens, "ran": CommandRuns, "did": KeyPressed, "group": GroupIs,
     "topic": TopicIs, "brokers_down": BrokersAre,
 }  # fmt: skip
 """By the field that a condition of this kind has. The first one that a condition has counts."""
@@ -373,9 +373,9 @@ class Waiting:
     def state(self, now: State) -> None:
         """The cluster has this state now."""
         self._note_false(now)
-        self.go_on(now)
+        self.advance(now)
 
-    def go_on(self, now: State) -> None:
+    def advance(self, now: State) -> None:
         """Pass the conditions on the state that come next and hold."""
         while not self.is_over:
             condition = self.conditions[self.reached]

@@ -2,7 +2,7 @@
 
     open a lesson --> guess --> steps, each until its conditions were met --> explanation
 
-It takes what happens in the cluster and on the screen, and returns what that completed. It has no
+It takes what happens in the cluster and in the TUI, and returns what that completed. It has no
 clock, file or thread. `now_ns` is always the time by CLOCK_MONOTONIC.
 """
 
@@ -163,7 +163,7 @@ class Course:
         if lesson.place == lesson.end:
             self.open = None
             return
-        self._go(lesson, lesson.place + 1, now_ns)
+        self._go_to_place(lesson, lesson.place + 1, now_ns)
 
     def start(self, run: Callable[[Sequence[str]], bool], now_ns: int) -> str:
         """Start the commands of this step with `run`, which returns False when it cannot. Returns
@@ -182,9 +182,9 @@ class Course:
     def back(self, now_ns: int) -> None:
         """Go to the place before this one. A step that is done stays done."""
         if self.open is not None and self.open.place:
-            self._go(self.open, self.open.place - 1, now_ns)
+            self._go_to_place(self.open, self.open.place - 1, now_ns)
 
-    def _go(self, lesson: OpenLesson, place: int, now_ns: int) -> None:
+    def _go_to_place(self, lesson: OpenLesson, place: int, now_ns: int) -> None:
         lesson.place = place
         lesson.waiting, lesson.started = None, []
         if lesson.step is not None and place not in lesson.noticed:
@@ -198,11 +198,11 @@ class Course:
     ) -> Noticed | None:
         """The cluster has this state, after these events."""
         self.state = replace(self.state, snapshot=snapshot)
-        return self._look(events, now_ns)
+        return self._check_step(events, now_ns)
 
     def update_groups(self, groups: Sequence[Group], now_ns: int) -> Noticed | None:
         self.state = replace(self.state, groups={group.group: group for group in groups})
-        return self._look((), now_ns)
+        return self._check_step((), now_ns)
 
     def happened(self, happening: Printed | Ended | Did, now_ns: int) -> Noticed | None:
         """A command of the lesson has printed a line or ended, or a key was pressed."""
@@ -214,16 +214,16 @@ class Course:
             started = [each.removesuffix(" &") for each in self.open.started]
             if happening.command in started:
                 self.open.started = []
-        return self._look((happening,), now_ns)
+        return self._check_step((happening,), now_ns)
 
-    def _look(self, happenings: Sequence[Happening], now_ns: int) -> Noticed | None:
+    def _check_step(self, happenings: Sequence[Happening], now_ns: int) -> Noticed | None:
         lesson = self.open
         if lesson is None or lesson.waiting is None or lesson.step is None:
             return None
         waiting = lesson.waiting
         for happening in happenings:
             waiting.happened(happening)
-            waiting.go_on(self.state)
+            waiting.advance(self.state)
         waiting.state(self.state)
         lesson.figures.update(waiting.figures)
         if not waiting.is_over:
@@ -233,10 +233,10 @@ class Course:
         lesson.noticed[number] = text
         if lesson.is_complete:
             self.progress.finish(lesson.name)
-        self._go(lesson, number + 1, now_ns)
+        self._go_to_place(lesson, number + 1, now_ns)
         return Noticed(number, text)
 
-    # --- what the screen shows ------------------------------------------------------------
+    # --- what the TUI shows ---------------------------------------------------------------
 
     @property
     def needs_groups(self) -> bool:

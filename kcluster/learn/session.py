@@ -1,4 +1,4 @@
-"""The course on a running cluster, without the screen: plain text and tests use it."""
+"""The course on a running cluster, without the TUI: plain text and tests use it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ GROUPS_S: Final = 0.5
 
 
 class Session:
-    """Only one thread may use it."""
+    """Only one thread may use a session."""
 
     def __init__(self, cluster: str, course: Course) -> None:
         self.course = course
