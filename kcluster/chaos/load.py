@@ -18,12 +18,11 @@ import os
 import threading
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from kcluster.chaos.client_thread import ClientThread
 from kcluster.chaos.ledger import Meter, Stream
-from kcluster.chaos.load_judge import judge_load
+from kcluster.chaos.load_judge import FinishedLoad, PartitionEnd, judge_load
 from kcluster.chaos.plan import LoadPlan
 from kcluster.chaos.published import Publication
 from kcluster.chaos.reader import Reader
@@ -57,17 +56,6 @@ READY_S: Final = 15.0
 """How long to wait until the readers have their partitions, before writing begins."""
 
 
-@dataclass(slots=True)
-class PartitionEnd:
-    """State of a partition after the writing. Offsets are -1 if no broker answered."""
-
-    leader: int = -1
-    replicas: list[int] = field(default_factory=list)
-    isr: list[int] = field(default_factory=list)
-    log_start_offset: int = -1
-    high_watermark: int = -1
-
-
 class Load:
     def __init__(
         self,
@@ -83,25 +71,25 @@ class Load:
         is the command line that has started the load. The TUI shows it."""
         self.plan = plan
         self.notes: list[str] = []
-        self.cluster, self._bootstrap = cluster, bootstrap
-        self.is_local = bootstrap is None
+        self._cluster, self._bootstrap = cluster, bootstrap
+        self._is_local = bootstrap is None
         """Whether the files of the brokers can be read."""
-        self._target = target or Target(bootstrap, cluster if self.is_local else None)
+        self._target = target or Target(bootstrap, cluster if self._is_local else None)
         self._run = os.urandom(4).hex()
-        self.topic = Topic(plan.topic)
+        self._topic = Topic(plan.topic)
         self._stops_writing = threading.Event()
         self._stops_reading = threading.Event()
         self._writers: list[Writer | TransactionWriter] = []
         self._readers: list[Reader] = []
-        self.share: ShareGroup | None = None
-        self.groups = GroupHistory()
+        self._share: ShareGroup | None = None
+        self._groups = GroupHistory()
         self._started = 0.0
         self._seconds = 0.0
         self._stopped_ms = 0
-        self.is_drained = False
-        self.is_read_again = False
+        self._is_drained = False
+        self._is_read_again = False
         self._has_crashed = False
-        self.command = command
+        self._command = command
         self._publication: Publication | None = None
         self._figures: Figures | None = None
         """The last ones that `tick` has returned."""
@@ -113,31 +101,31 @@ class Load:
         """Create the topic if it does not exist. UsageError if that fails."""
         plan = self.plan
         with admin_for(self._target) as admin:
-            partitions = self.topic.ensure(admin, plan.partitions, plan.replication_factor)
-            begins = self.topic.await_ends(admin, partitions)
+            partitions = self._topic.ensure(admin, plan.partitions, plan.replication_factor)
+            begins = self._topic.await_ends(admin, partitions)
         self.workload = Workload(self._run, plan.topic, partitions, plan.producers, plan.size)
         self.streams = [Stream() for _ in range(self.workload.streams)]
         self.meter = Meter(partitions)
-        self.begins = begins
+        self._begins = begins
         # Twice as many offsets as records, because others may write to the topic as well.
         offsets_max = 2 * SENDS_MAX // partitions
-        self.seen = [Seen(begin, offsets_max) for begin in begins]
-        self.seen_again = [Seen(begin, offsets_max) for begin in begins]
+        self._seen = [Seen(begin, offsets_max) for begin in begins]
+        self._seen_again = [Seen(begin, offsets_max) for begin in begins]
         """What a new consumer receives after the load; only with transactions."""
         if plan.has_share_group:
             from kcluster.chaos.share_group import ShareGroup  # noqa: PLC0415 - only for --share
 
             name = f"load-{self._run}"
-            self.share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
-            self.share.prepare(self._isolation_level)
+            self._share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
+            self._share.prepare(self._isolation_level)
 
     def _reader(self, number: int) -> Reader:
-        common = number, self._target, self.workload, self.seen, self.meter, self._stops_reading
-        if self.share is None:
-            return Reader(*common, self.plan.group, self.groups, self._isolation_level)
+        common = number, self._target, self.workload, self._seen, self.meter, self._stops_reading
+        if self._share is None:
+            return Reader(*common, self.plan.group, self._groups, self._isolation_level)
         from kcluster.chaos.share_reader import ShareReader  # noqa: PLC0415 - only for --share
 
-        return ShareReader(*common, self.share.name, self.share.deliveries)
+        return ShareReader(*common, self._share.name, self._share.deliveries)
 
     def start(self) -> None:
         plan = self.plan
@@ -167,9 +155,9 @@ class Load:
         self._started = time.monotonic()
         for writer in self._writers:
             writer.start()
-        if self.is_local:
+        if self._is_local:
             self._publication = Publication(
-                self.cluster, self._run, self.command, plan.topic, self._phase_and_figures
+                self._cluster, self._run, self._command, plan.topic, self._phase_and_figures
             )
             self._publication.start()
 
@@ -237,15 +225,15 @@ class Load:
             self._note_breaks(writer)
             if writer.is_full:
                 self.notes.append(f"{writer.name} stopped after its maximum number of records")
-        self.ends = [PartitionEnd() for _ in range(self.workload.partitions)]
-        with self.connect(settle_s) as admin:
+        self._ends = [PartitionEnd() for _ in range(self.workload.partitions)]
+        with self._admin(settle_s) as admin:
             if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
             else:
                 self._await_in_sync(admin, settle_s)
                 self._update_ends(admin)
         self._finish_reading(settle_s)
-        with self.connect(0) as admin:
+        with self._admin(0) as admin:
             if admin is not None:
                 # Records in flight may have been appended since, and readers may have read them.
                 self._update_ends(admin)
@@ -253,7 +241,7 @@ class Load:
             self._read_again(settle_s)
         self.notes += [
             f"the high watermark of {self.plan.topic}-{partition} is not known"
-            for partition, end in enumerate(self.ends)
+            for partition, end in enumerate(self._ends)
             if end.high_watermark < 0
         ]
 
@@ -269,7 +257,7 @@ class Load:
     def _await_in_sync(self, admin: Admin, settle_s: float) -> None:
         deadline = time.monotonic() + settle_s
         while True:
-            states = self.topic.states(admin)
+            states = self._topic.states(admin)
             behind = [
                 f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
                 f" {sorted(state.isr)} of {sorted(state.replicas)}"
@@ -285,10 +273,10 @@ class Load:
 
     def _update_ends(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers answer."""
-        states = self.topic.states(admin)[: len(self.ends)]
-        found = self.topic.offsets(admin, states)
+        states = self._topic.states(admin)[: len(self._ends)]
+        found = self._topic.offsets(admin, states)
         for state in states:
-            end = self.ends[state.index]
+            end = self._ends[state.index]
             end.leader = state.leader
             end.replicas = sorted(state.replicas)
             end.isr = sorted(state.isr)
@@ -296,7 +284,7 @@ class Load:
                 end.log_start_offset, end.high_watermark = found[state.index]
 
     @contextlib.contextmanager
-    def connect(self, timeout_s: float) -> Iterator[Admin | None]:
+    def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
         """An open connection to the cluster; None if no broker runs within the time limit."""
         deadline = time.monotonic() + timeout_s
         while True:
@@ -315,15 +303,15 @@ class Load:
         """Read the topic with a new consumer, which must receive what the others did."""
         stops = threading.Event()
         reader = Reader(
-            self.plan.readers, self._target, self.workload, self.seen_again, self.meter, stops,
+            self.plan.readers, self._target, self.workload, self._seen_again, self.meter, stops,
             isolation_level=self._isolation_level,
         )  # fmt: skip
         reader.start()
-        self.is_read_again = self._await_ends(self.seen_again, settle_s)
+        self._is_read_again = self._await_ends(self._seen_again, settle_s)
         stops.set()
         reader.join(READY_S)
         self._note_breaks(reader)
-        if not self.is_read_again:
+        if not self._is_read_again:
             self.notes.append(f"a new consumer did not reach the end in {settle_s:g} s")
 
     def _await_ends(self, reading: list[Seen], settle_s: float) -> bool:
@@ -332,29 +320,29 @@ class Load:
         while time.monotonic() < deadline:
             if all(
                 seen.next_offset >= end.high_watermark >= 0
-                for seen, end in zip(reading, self.ends, strict=True)
+                for seen, end in zip(reading, self._ends, strict=True)
             ):
                 return True
             time.sleep(AGAIN_S)
         return False
 
     def _finish_reading(self, settle_s: float) -> None:
-        if self.share is not None:
-            ends = [end.high_watermark for end in self.ends]
-            self.is_drained = self.share.await_ends(ends, settle_s)
+        if self._share is not None:
+            ends = [end.high_watermark for end in self._ends]
+            self._is_drained = self._share.await_ends(ends, settle_s)
         elif self._readers:
-            self.is_drained = self._await_ends(self.seen, settle_s)
+            self._is_drained = self._await_ends(self._seen, settle_s)
         self._stops_reading.set()
         for reader in self._readers:
             reader.join(READY_S)
             self._note_breaks(reader)
-        if self.share is not None and (problem := self.share.delete()):
+        if self._share is not None and (problem := self._share.delete()):
             self.notes.append(problem)
-        if not self.is_drained:
+        if not self._is_drained:
             self.meter.reader_waits.end(self.meter.at_ms(time.monotonic_ns()))
-        if any(seen.is_cut for seen in self.seen):
+        if any(seen.is_cut for seen in self._seen):
             self.notes.append("the topic has more records than can be checked against the readers")
-        if self._readers and not self.is_drained:
+        if self._readers and not self._is_drained:
             self.notes.append(f"the readers did not reach the end in {settle_s:g} s")
 
     # --- the result
@@ -364,44 +352,66 @@ class Load:
         could not be read. It counts the faults until the wall clock time `over_ms`, by default
         until the end of the writing."""
         last_ms = self._stopped_ms if over_ms is None else over_ms
-        report = judge_load(self, last_ms, has_program=has_program)
+        finished = FinishedLoad(
+            plan=self.plan,
+            settings=self._settings(),
+            command=self._command,
+            local_cluster=self._cluster if self._is_local else None,
+            topic=self._topic,
+            workload=self.workload,
+            streams=self.streams,
+            meter=self.meter,
+            begins=self._begins,
+            ends=self._ends,
+            seen=self._seen,
+            seen_again=self._seen_again,
+            share=self._share,
+            groups=self._groups,
+            histories=self._histories,
+            notes=self.notes,
+            is_drained=self._is_drained,
+            is_read_again=self._is_read_again,
+            is_settled=self._is_settled,
+        )
+        with contextlib.nullcontext() if self._is_local else self._admin(0) as admin:
+            report = judge_load(finished, admin, last_ms, has_program=has_program)
         if self._publication is not None:
             self._publication.conclude(report)
         return report
 
     @property
-    def is_settled(self) -> bool:
+    def _is_settled(self) -> bool:
         """Whether `finish` has seen a leader and a full ISR in each partition, and all readers at
         the end."""
         return (
             all(
                 end.leader >= 0 and end.isr == end.replicas and end.high_watermark >= 0
-                for end in self.ends
+                for end in self._ends
             )
-            and (self.is_drained or not self._readers)
-            and (self.is_read_again or not self.plan.has_transactions)
+            and (self._is_drained or not self._readers)
+            and (self._is_read_again or not self.plan.has_transactions)
             and not self._has_crashed
         )
 
     @property
-    def histories(self) -> list[History]:
+    def _histories(self) -> list[History]:
         return [each.history for each in self._writers if isinstance(each, TransactionWriter)]
 
     @property
     def _isolation_level(self) -> str:
         return "read_committed" if self.plan.has_transactions else "read_uncommitted"
 
-    def settings(self) -> LoadSettings:
+    def _settings(self) -> LoadSettings:
         plan = self.plan
         return LoadSettings(
-            self._bootstrap or self.cluster,
+            self._bootstrap or self._cluster,
             plan.topic,
             self._run,
             plan.acks,
             plan.is_idempotent and plan.acks == -1,
             plan.producers,
             plan.readers,
-            plan.group if self.share is None else self.share.name,
+            plan.group if self._share is None else self._share.name,
             plan.rate,
             self.workload.size,
             self.workload.partitions,

@@ -7,8 +7,8 @@ members  --> share_judge --------'
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,18 +16,25 @@ from kcluster.chaos import findings, transaction_judge
 from kcluster.chaos.faults import faults_during, time_of_day
 from kcluster.chaos.findings import FINDINGS_MAX
 from kcluster.chaos.judge import Judge, Replica
+from kcluster.chaos.ledger import Meter, Stream
 from kcluster.chaos.marks import marks_of
+from kcluster.chaos.plan import LoadPlan
 from kcluster.chaos.replicas import BEHIND_S, Batch, Unreadable, from_broker, from_files
 from kcluster.chaos.report import (
     Course,
+    LoadSettings,
     ReplicaReport,
     Report,
     ShareCounts,
     make_report,
     with_faults,
 )
-from kcluster.chaos.transaction_judge import Reading
+from kcluster.chaos.seen import Seen
+from kcluster.chaos.topic import Topic
+from kcluster.chaos.transaction_judge import History, Reading
+from kcluster.chaos.workload import Workload
 from kcluster.check import groups
+from kcluster.check.groups import GroupHistory
 from kcluster.client.admin import Admin
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError
@@ -37,16 +44,59 @@ from kcluster.processes.journal import read_events
 from kcluster.processes.workdir import locate
 
 if TYPE_CHECKING:
-    from kcluster.chaos.load import Load, PartitionEnd
+    from kcluster.chaos.share_group import ShareGroup
 
 
-def judge_load(load: Load, last_ms: int, *, has_program: bool) -> Report:
-    """The report counts the faults until the wall clock time `last_ms`, inclusive."""
-    plan, settings = load.plan, load.settings()
+@dataclass(slots=True)
+class PartitionEnd:
+    """State of a partition after the writing. Offsets are -1 if no broker answered."""
+
+    leader: int = -1
+    replicas: list[int] = field(default_factory=list)
+    isr: list[int] = field(default_factory=list)
+    log_start_offset: int = -1
+    high_watermark: int = -1
+
+
+@dataclass(frozen=True, slots=True)
+class FinishedLoad:
+    """What a load has sent and received. `begins`, `ends` and both `seen` are by partition."""
+
+    plan: LoadPlan
+    settings: LoadSettings
+    command: str
+    local_cluster: str | None
+    """The name of the cluster, if its files and its journal are on this machine."""
+    topic: Topic
+    workload: Workload
+    streams: list[Stream]
+    meter: Meter
+    begins: list[int]
+    """The log end offsets before the load."""
+    ends: list[PartitionEnd]
+    seen: list[Seen]
+    seen_again: list[Seen]
+    """What a new consumer received after the load; only with transactions."""
+    share: ShareGroup | None
+    groups: GroupHistory
+    histories: list[History]
+    notes: list[str]
+    is_drained: bool
+    """Whether the readers have reached the end."""
+    is_read_again: bool
+    is_settled: bool
+
+
+def judge_load(
+    load: FinishedLoad, admin: Admin | None, last_ms: int, *, has_program: bool
+) -> Report:
+    """`admin` fetches the replicas of a cluster that is not local; it is None if no broker can be
+    reached. The report counts the faults until the wall clock time `last_ms`, inclusive."""
+    plan, settings, cluster = load.plan, load.settings, load.local_cluster
     judge = Judge(load.workload, load.streams, plan.acks)
     verdict = judge.verdict
     is_drained = load.is_drained and load.share is None
-    replicas, logs = _judge_replicas(load, judge, is_drained=is_drained)
+    replicas, logs = _judge_replicas(load, admin, judge, is_drained=is_drained)
     transactions = None
     if plan.has_transactions:
         readings = [
@@ -63,9 +113,9 @@ def judge_load(load: Load, last_ms: int, *, has_program: bool) -> Report:
     for name, example in groups.find(load.groups, {}):
         verdict.anomalies.add(name, example)
 
-    events = list(read_events(locate(load.cluster) / "logs")) if load.is_local else []
+    events = list(read_events(locate(cluster) / "logs")) if cluster else []
     begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
-    until_ms = samples.until_ms(load.seconds)
+    until_ms = samples.until_ms(settings.seconds)
     faults = faults_during(events, begun_ms, until_ms, time_of_day)
     producer = findings.Producer(settings.acks, settings.is_idempotent)
     found = findings.find(verdict, plan.topic, producer, events, begun_ms, time_of_day, faults)
@@ -89,62 +139,63 @@ def judge_load(load: Load, last_ms: int, *, has_program: bool) -> Report:
         has_lost_share_state=bool(findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)),
         command=load.command,
     )
-    if not load.is_local:
+    if cluster is None:
         return report
     struck = count_struck(events, begun_ms, last_ms)
     return with_faults(report, struck, plan.min_faults, has_program=has_program)
 
 
 def _judge_replicas(
-    load: Load, judge: Judge, *, is_drained: bool
+    load: FinishedLoad, admin: Admin | None, judge: Judge, *, is_drained: bool
 ) -> tuple[list[ReplicaReport], list[Sequence[int]]]:
     """Return what was read of each replica. With a share group, also return the tokens of each
     partition by offset."""
     reports: list[ReplicaReport] = []
     logs: list[Sequence[int]] = []
-    directories = _broker_directories(load.cluster) if load.is_local else {}
+    directories = _broker_directories(load.local_cluster) if load.local_cluster else {}
     has_seen_all = load.plan.readers and not load.plan.has_transactions
-    with contextlib.nullcontext() if load.is_local else load.connect(0) as admin:
-        for partition, end in enumerate(load.ends):
-            tp = TopicPartition(load.plan.topic, partition)
-            # The leader may have changed since all replicas were in sync. A broker may refuse to
-            # serve consumers from a follower, so the report has to know which replica leads.
-            for state in load.topic.states(admin) if admin is not None else ():
-                if state.index == partition and state.leader >= 0:
-                    end.leader = state.leader
-            brokers = end.replicas or [
-                broker for broker, path in directories.items() if (path / str(tp)).is_dir()
-            ]
-            replicas = [
-                Replica(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
-                for broker in brokers
-            ]
-            for replica in replicas:
-                if load.is_local:
-                    replica.batches = _read_files(directories, tp, end, replica)
-                else:
-                    replica.batches = _fetch(admin, tp, end, replica)
-            begin, log_start = load.begins[partition], max(end.log_start_offset, 0)
-            seen = load.seen[partition] if has_seen_all else None
-            tokens = judge.partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
-            if load.share is not None:
-                logs.append(tokens)
-            reports += [
-                ReplicaReport(
-                    partition,
-                    replica.broker,
-                    replica.broker == end.leader,
-                    replica.is_in_sync,
-                    replica.records,
-                    replica.end_offset,
-                    replica.problem,
-                )
-                for replica in replicas
-            ]
+    for partition, end in enumerate(load.ends):
+        tp = TopicPartition(load.plan.topic, partition)
+        # The leader may have changed since all replicas were in sync. A broker may refuse to
+        # serve consumers from a follower, so the report has to know which replica leads.
+        for state in load.topic.states(admin) if admin is not None else ():
+            if state.index == partition and state.leader >= 0:
+                end.leader = state.leader
+        brokers = end.replicas or [
+            broker for broker, path in directories.items() if (path / str(tp)).is_dir()
+        ]
+        replicas = [
+            Replica(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
+            for broker in brokers
+        ]
+        for replica in replicas:
+            if load.local_cluster:
+                replica.batches = _read_files(directories, tp, end, replica)
+            else:
+                replica.batches = _fetch(admin, tp, end, replica)
+        begin, log_start = load.begins[partition], max(end.log_start_offset, 0)
+        seen = load.seen[partition] if has_seen_all else None
+        tokens = judge.partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
+        if load.share is not None:
+            logs.append(tokens)
+        reports += [
+            ReplicaReport(
+                partition,
+                replica.broker,
+                replica.broker == end.leader,
+                replica.is_in_sync,
+                replica.records,
+                replica.end_offset,
+                replica.problem,
+            )
+            for replica in replicas
+        ]
     return reports, logs
 
 
-def _judge_share_group(load: Load, judge: Judge, tokens: list[Sequence[int]]) -> ShareCounts | None:
+def _judge_share_group(
+    load: FinishedLoad, judge: Judge, tokens: list[Sequence[int]]
+) -> ShareCounts | None:
     """`tokens` has the records that the group had to deliver, by partition."""
     if (share := load.share) is None:
         return None

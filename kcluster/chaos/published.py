@@ -96,8 +96,8 @@ class Publication(threading.Thread):
         topic: str,
         read_figures: Callable[[], tuple[str, object]],
     ) -> None:
-        """`read_figures` returns the phase and the current figures, with at least the fields that the TUI
-        shows."""
+        """`read_figures` returns the phase and the current figures, with at least the fields that
+        the TUI shows."""
         super().__init__(name="published figures", daemon=True)
         loads_of(cluster)  # removes old files, also where nobody opens a TUI
         self._path = locate(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"

@@ -130,6 +130,4 @@ def serve() -> None:
 
 if __name__ == "__main__":
     # Pickle names a class by its module, which must not be `__main__`.
-    from kcluster.processes import worker  # noqa: PLW0406
-
-    worker.serve()
+    pkgutil.resolve_name("kcluster.processes.worker.serve")()

@@ -265,7 +265,7 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
     assert report.transactions.committed > 0 and report.transactions.aborted > 0
     assert report.unknown_written > 0, "no aborted record was written"
 
-    outcomes = made.histories[0].outcomes
+    outcomes = made._histories[0].outcomes
     outcomes[outcomes.index(OK)] = ABORTED
     report = made.judge()
     assert (report.verdict, exit_code(report)) == ("violated", 11)
@@ -276,7 +276,7 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
     """A loss, a duplicate, a reordering and a divergence, each in a partition of its own."""
     cluster = own_cluster("planted", module="tests.live.planted")
     made = load(cluster, planted.PLANTED, partitions=4)
-    while any(len(seen.tokens) < 2 * planted.BEGIN for seen in made.seen):
+    while any(len(seen.tokens) < 2 * planted.BEGIN for seen in made._seen):
         await_acknowledgements(made, 100)
     made.finish()
     report = made.judge()
