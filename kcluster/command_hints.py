@@ -71,7 +71,7 @@ WITH_REGISTRY = frozenset({"schema", "produce", "consume", "top"})
 
 _COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
 
-LOGIN = ("--tls", "--ca", "--user", "--password-file", "--client-config")
+CONNECTION_OPTIONS = ("--tls", "--ca", "--user", "--password-file", "--client-config")
 """The options that say how to connect, of commands with -b."""
 
 _target: tuple[str, ...] = ()
@@ -105,7 +105,7 @@ def remember(arguments: Sequence[str]) -> None:
     _login = _registry = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
     for place, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
-        if word.partition("=")[0] in LOGIN:
+        if word.partition("=")[0] in CONNECTION_OPTIONS:
             has_value = word != "--tls" and "=" not in word
             _login += tuple(arguments[place : place + 1 + has_value])
         elif word.startswith("--registry"):
@@ -229,7 +229,7 @@ def _target_for(name: str, command: str) -> tuple[str, ...]:
 
 
 def _login_for(name: str, command: str) -> tuple[str, ...]:
-    has_one = any(f" {option}" in command for option in (*LOGIN, "--help"))
+    has_one = any(f" {option}" in command for option in (*CONNECTION_OPTIONS, "--help"))
     # Few users may read the ACLs, and the owner of a local cluster needs no user for it.
     is_for_owner = name == "acl" and is_local()
     return () if has_one or is_for_owner or name not in WITH_BOOTSTRAP else _login

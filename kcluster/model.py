@@ -63,7 +63,7 @@ def output_id(process: int, first_id: int) -> int:
     return OUTPUT_COORDINATOR if process == COORDINATOR and first_id != 0 else process
 
 
-def process_meant(id: int, brokers: Container[int]) -> int:
+def process_of_id(id: int, brokers: Container[int]) -> int:
     """The bus address of the process that a user names by this id. 0 is the coordinator, unless a
     broker has that id."""
     return COORDINATOR if id == OUTPUT_COORDINATOR and id not in brokers else id

@@ -98,7 +98,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Producer:
+class ProducerGuarantees:
     """The settings that decide what may happen to its records."""
 
     acks: int
@@ -108,7 +108,7 @@ class Producer:
 def find(
     verdict: Verdict,
     topic: str,
-    producer: Producer,
+    producer: ProducerGuarantees,
     events: Sequence[ClusterEvent],
     begun_ms: int,
     clock: Clock,
@@ -189,7 +189,7 @@ class _Causes:
 
     def __init__(
         self,
-        producer: Producer,
+        producer: ProducerGuarantees,
         restores: Sequence[ClusterEvent],
         damages: Sequence[ClusterEvent],
         history: History | None,

@@ -55,7 +55,7 @@ class Finding(msgspec.Struct, frozen=True):
     causes: list[str]
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class PublishedVerdict(msgspec.Struct, frozen=True):
     """The fields of `kcluster.chaos.report.Report` that the TUI shows."""
 
     verdict: str
@@ -82,7 +82,7 @@ class PublishedLoad(msgspec.Struct, frozen=True):
     phase: str
     """running, ending (it waits for replicas, then reads them) or over."""
     figures: Figures
-    verdict: Verdict | None = None
+    verdict: PublishedVerdict | None = None
 
 
 class Publication(threading.Thread):
@@ -118,10 +118,12 @@ class Publication(threading.Thread):
         self._ends.set()
         self.join()
         self._write(
-            "over", self._read_figures()[1], msgspec.convert(verdict, Verdict, from_attributes=True)
+            "over",
+            self._read_figures()[1],
+            msgspec.convert(verdict, PublishedVerdict, from_attributes=True),
         )
 
-    def _write(self, phase: str, figures: object, verdict: Verdict | None = None) -> None:
+    def _write(self, phase: str, figures: object, verdict: PublishedVerdict | None = None) -> None:
         values = {
             **self._first,
             "at_ms": _now_ms(),

@@ -14,7 +14,7 @@ from kcluster.chaos.faults import effect_ms
 from kcluster.chaos.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
 from kcluster.errors import UsageError
 from kcluster.interpreter import command, environment
-from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.composing import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import last_events
 from kcluster.processes.waiting import wall_ms
@@ -106,7 +106,7 @@ class Steps:
             self._due[place] = Due(due.step, float("inf"))
 
     def _state(self) -> ClusterSnapshot:
-        return ask_snapshot(self._control, self._servers)
+        return request_snapshot(self._control, self._servers)
 
     def _run(self, text: str, is_over: Callable[[], bool]) -> None:
         started_ms = wall_ms()

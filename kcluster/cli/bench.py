@@ -15,7 +15,7 @@ from kcluster.cli.numbers import size as size_of
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.connect import parse_bootstrap
-from kcluster.client.local_user import local_login
+from kcluster.client.local_user import local_security
 from kcluster.errors import InvalidInput
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
@@ -149,7 +149,7 @@ def _target(text: str) -> Target:
     if (saved := login.saved_target(text)) is not None:
         assert not isinstance(saved.security, str)
         return Target(text, parse_bootstrap(str(saved.where)), saved.security)
-    bootstrap, security = local_login(text)
+    bootstrap, security = local_security(text)
     return Target(text, parse_bootstrap(bootstrap), security)
 
 

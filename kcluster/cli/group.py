@@ -13,7 +13,7 @@ from kcluster.cli.configs import alter_configs, corrected, print_configs
 from kcluster.cli.kafka import (
     admin_of,
     as_objects,
-    groups_of,
+    coordinators_admin,
     note_deleted,
     ranges,
     refusing,
@@ -79,7 +79,7 @@ def ls(
     \b
     kcluster group ls
     """
-    with groups_of(cluster, bootstrap) as admin:
+    with coordinators_admin(cluster, bootstrap) as admin:
         found = admin.describe_groups(with_offsets=False)
     rows = [
         {
@@ -125,7 +125,7 @@ def describe(
     \b
     kcluster group describe billing
     """
-    with groups_of(cluster, bootstrap) as admin:
+    with coordinators_admin(cluster, bootstrap) as admin:
         found = _described(admin, names, where(cluster, bootstrap))
     in_flight = {}
     if shared := [group.group for group in found if group.type == SHARE]:
@@ -201,7 +201,7 @@ def members(
     \b
     kcluster group members billing
     """
-    with groups_of(cluster, bootstrap) as admin:
+    with coordinators_admin(cluster, bootstrap) as admin:
         [group] = _described(admin, [name], where(cluster, bootstrap), with_offsets=False)
     if not group.are_members_known:
         hint = naming("group describe", name, where(cluster, bootstrap))
@@ -307,7 +307,7 @@ def reset(
         )  # fmt: skip
     target = records.position(to, "--to start") if to is not None else shift or 0
     at = where(cluster, bootstrap)
-    with groups_of(cluster, bootstrap) as admin:
+    with coordinators_admin(cluster, bootstrap) as admin:
         committed = {}
         for group in admin.describe_groups([name]) if topic else _described(admin, [name], at):
             if share and group.type != SHARE:
@@ -379,7 +379,7 @@ def delete(
     \b
     kcluster group delete billing
     """
-    with groups_of(cluster, bootstrap) as admin:
+    with coordinators_admin(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
         errors = admin.do(try_delete_groups(names))
         deleted = [name for name in names if name not in errors]

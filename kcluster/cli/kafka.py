@@ -91,7 +91,7 @@ def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
 
 
 @contextmanager
-def groups_of(
+def coordinators_admin(
     cluster: str, bootstrap: str | None = None, subject: str = "consumer groups"
 ) -> Iterator[Admin]:
     """An Admin for consumer groups, or for transactions, which `subject` says. An ApiError in the

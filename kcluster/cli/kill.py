@@ -33,7 +33,7 @@ from kcluster.cli.options import (
     parse_partition,
 )
 from kcluster.cli.parameters import flag, option
-from kcluster.cli.verdict import as_json, command_of, conclude, exit_code, print_report
+from kcluster.cli.verdict import as_json, command_of, exit_code, print_report, store_report
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
     EXIT_INTERRUPTED,
@@ -228,7 +228,7 @@ def _carry_out(cluster: str, plan: KillPlan, command: str, output_format: Format
     with _until_interrupted(_has_summary(plan) or plan.until != "none") as is_over:
         result = carry_out(cluster, plan, print_step, is_over, command)
         if result.check is not None:
-            result.check = conclude(result.check, cluster, None, command)
+            result.check = store_report(result.check, cluster, None, command)
     return result
 
 

@@ -45,7 +45,7 @@ def learn(
     kcluster learn --list
     kcluster learn --text
     """
-    from kcluster.cli.top import no_screen_because, show
+    from kcluster.cli.top import show, why_no_tui
     from kcluster.learn import files, progress
 
     found = files.read_all(lessons or files.shipped())
@@ -66,7 +66,7 @@ def learn(
             carry_out(name, found)
         output.note(f"cluster {name} is still running; to stop it: kcluster down")
         return
-    problem = no_screen_because()
+    problem = why_no_tui()
     if problem:
         raise UsageError("the screen needs a terminal", problem, "kcluster learn --text")
     name = _usable(cluster)

@@ -12,7 +12,7 @@ from typing import Final
 from kcluster.cli import output
 from kcluster.learn import progress
 from kcluster.learn.course import Course, Noticed
-from kcluster.learn.lesson import Read
+from kcluster.learn.lesson import CheckedLesson
 from kcluster.learn.session import Session
 from kcluster.tui.lines import clean
 
@@ -108,7 +108,7 @@ def _number(answer: str, count: int) -> int:
     return next((number for number in range(1, count + 1) if answer == str(number)), 0)
 
 
-def carry_out(cluster: str, lessons: Sequence[Read]) -> None:
+def carry_out(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
     """One lesson after the other, until the user leaves."""
     file = progress.path_of()
     course = Course(lessons, progress.load(file))

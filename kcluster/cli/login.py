@@ -333,9 +333,9 @@ def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Ta
     if bootstrap is None:
         from dataclasses import replace
 
-        from kcluster.client.local_user import local_login
+        from kcluster.client.local_user import local_security
 
-        bootstrap, security = local_login(cluster, user or None, password)
+        bootstrap, security = local_security(cluster, user or None, password)
         security = replace(security, has_tls=has_tls, ca=ca or security.ca)
         return Target(bootstrap, security=security)
     if user and not password:

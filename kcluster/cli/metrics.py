@@ -153,8 +153,8 @@ class ClusterCollector:
 
     def _described(self) -> list[Group]:
         """The current groups, or the last known ones if no broker answers."""
-        from kcluster.cli.kafka import groups_of
+        from kcluster.cli.kafka import coordinators_admin
 
-        with contextlib.suppress(KclusterError), groups_of(self._cluster) as admin:
+        with contextlib.suppress(KclusterError), coordinators_admin(self._cluster) as admin:
             return admin.describe_groups()
         return self._groups

@@ -12,7 +12,7 @@ from kcluster.cli import login
 from kcluster.cli.numbers import milliseconds, whole
 from kcluster.cli.parameters import shared
 from kcluster.errors import InvalidInput
-from kcluster.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_meant
+from kcluster.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
 
 __all__ = ["milliseconds"]
 
@@ -128,7 +128,7 @@ def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
         if text in CONTROLLER_NAMES:
             chosen.append(COORDINATOR)
         else:
-            chosen += [process_meant(id, brokers) for id in broker_ids([text])]
+            chosen += [process_of_id(id, brokers) for id in broker_ids([text])]
     return list(dict.fromkeys(chosen))
 
 

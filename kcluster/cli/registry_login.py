@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kcluster.client import properties
-from kcluster.client.local_user import local_login
+from kcluster.client.local_user import local_security
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry, split_url
@@ -31,7 +31,7 @@ def of_cluster(
     `given` has the values of the options --registry-..."""
     if security is None and not given:
         return local_registry(cluster)
-    security = security or local_login(cluster)[1]
+    security = security or local_security(cluster)[1]
     assert isinstance(security, ClientSecurity)
     return RegistryClient(url, _with_options(security, given))
 

@@ -99,7 +99,9 @@ def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None
     return on
 
 
-def sign_in(context: typer.Context, auth: str | None, no_auth: bool) -> tuple[str, ...] | None:
+def sasl_mechanisms(
+    context: typer.Context, auth: str | None, no_auth: bool
+) -> tuple[str, ...] | None:
     """The mechanisms of --auth; none with --no-auth, and None when neither is given.
 
     On the command line, --no-auth overrides an --auth from a config file or a variable. Raises

@@ -26,7 +26,7 @@ from kcluster.cli.signal_handlers import following
 from kcluster.command_hints import typed
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.model import NO_LEADER, address_text, counted, time_text
-from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.composing import request_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
 from kcluster.observe.snapshot import (
@@ -128,7 +128,7 @@ def _snapshots(
             yield following.snapshots(interval_ms or 0).__next__
     elif interval_ms is None:
         with connect(cluster) as control, BusClient() as servers:
-            yield lambda: ask_snapshot(control, servers)
+            yield lambda: request_snapshot(control, servers)
     else:
         with watch_cluster(cluster, interval_ms=interval_ms) as watching:
             yield lambda: watching.look().snapshot

@@ -40,7 +40,7 @@ from kcluster.cli.elsewhere import (
 )
 from kcluster.cli.options import process_ids
 from kcluster.cli.parameters import ClickException
-from kcluster.command_hints import COMMANDS, GROUPS, LOGIN, quoted
+from kcluster.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, quoted
 from kcluster.errors import InvalidInput, UsageError
 
 SIMILARITY_MIN = 0.7
@@ -316,7 +316,7 @@ def unknown_option(option: str, arguments: Sequence[str], context: Any) -> Usage
     """The error for an option that the command does not have; None when no other is similar."""
     command = context.command
     refuse = partial(_refusal, f"there is no option {option!r}")
-    if option in LOGIN:
+    if option in CONNECTION_OPTIONS:
         why = "this command uses connections of the cluster's owner, who needs no login"
         return refuse(why, _without_authentication(arguments, command))
     known = Commands(registry.commands())
@@ -355,7 +355,7 @@ def _confirmed(name: Words, rest: Words, context: Any) -> Words:
 def _without_authentication(words: Sequence[str], command: Any) -> Words:
     """Leave out the options for authentication that the command does not have, with their
     values."""
-    left_out = {*LOGIN} - {flag for param in command.params for flag in param.opts}
+    left_out = {*CONNECTION_OPTIONS} - {flag for param in command.params for flag in param.opts}
     with_value = left_out - {"--tls"}
     return [
         word

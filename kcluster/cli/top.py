@@ -94,7 +94,7 @@ def top(
         raise InvalidInput(f"{other} cannot be used with --allow-changes", why)
     name, new = cluster, login.new_name(save, save_read_only)
     cluster, external = login.external(name, bootstrap, None if IS_TAB else new, registry)
-    problem = "" if web or IS_TAB else no_screen_because()
+    problem = "" if web or IS_TAB else why_no_tui()
     if problem:
         raise UsageError(
             "the screen needs a terminal",
@@ -124,7 +124,7 @@ def top(
     )
 
 
-def no_screen_because() -> str:
+def why_no_tui() -> str:
     """Why the TUI cannot open here; "" when it can."""
     if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
         return "standard input, output or error is not a terminal"

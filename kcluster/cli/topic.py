@@ -223,12 +223,12 @@ class _Described(NamedTuple):
 def _with_sizes(cluster: str, name: str) -> _Described:
     """Partitions of a topic of a kcluster cluster. Its brokers report the sizes of the logs too."""
     from kcluster.cli.status import partition_rows
-    from kcluster.observe.composing import ask_snapshot
+    from kcluster.observe.composing import request_snapshot
     from kcluster.supervisor_client.control import BusClient
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control, BusClient() as servers:
-        found = [p for p in ask_snapshot(control, servers).partitions if p.topic == name]
+        found = [p for p in request_snapshot(control, servers).partitions if p.topic == name]
     if not found:
         error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         raise refusal(f"there is no topic {name}", error, "kcluster topic ls")

@@ -10,7 +10,14 @@ import typer
 from msgspec.structs import asdict
 
 from kcluster.cli import output, records
-from kcluster.cli.kafka import as_objects, find_partitions, groups_of, ranges, similar, where
+from kcluster.cli.kafka import (
+    as_objects,
+    coordinators_admin,
+    find_partitions,
+    ranges,
+    similar,
+    where,
+)
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -50,7 +57,7 @@ def ls(
     \b
     kcluster transaction ls
     """
-    with groups_of(cluster, bootstrap, SUBJECT) as admin:
+    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
         found = admin.describe_transactions()
         hanging = [each for each in admin.open_transactions() if each.transaction is None]
     now_ms = _now_ms()
@@ -98,7 +105,7 @@ def describe(
     kcluster transaction describe orders-0
     """
     at = where(cluster, bootstrap)
-    with groups_of(cluster, bootstrap, SUBJECT) as admin:
+    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
         found = admin.describe_transactions(names)
         partitions = {tp for each in found for tp in each.partitions}
         for name in set(names) - {each.transactional_id for each in found}:
@@ -260,7 +267,7 @@ def abort(
         tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
         options = f" --offset {offset}{at}"
         _confirm(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
-        with groups_of(cluster, bootstrap, SUBJECT) as admin:
+        with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
             _find_partitions(admin, name, at)
             try:
                 admin.abort_transaction(tp, offset)
@@ -272,7 +279,7 @@ def abort(
                 ) from None
         output.tick(f"the transaction at offset {offset} of {tp} is aborted")
         return
-    with groups_of(cluster, bootstrap, SUBJECT) as admin:
+    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
         found = admin.describe_transactions([name])
         if not found:
             _find_partitions(admin, name, at)

@@ -48,9 +48,9 @@ from kcluster.cli.start_options import (
     Tls,
     first_broker_id,
     has_registry,
-    sign_in,
+    sasl_mechanisms,
 )
-from kcluster.cli.top import no_screen_because, show
+from kcluster.cli.top import show, why_no_tui
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
 from kcluster.model import COORDINATOR, REGISTRY, counted
 from kcluster.processes.launch import Launch
@@ -178,7 +178,7 @@ def up(
         from kcluster.processes.schemas import checked_directory
 
         schemas = checked_directory(schemas) if schema_registry else None
-    has_tui = not (no_tui or detach or output.is_quiet()) and not no_screen_because()
+    has_tui = not (no_tui or detach or output.is_quiet()) and not why_no_tui()
     request = {
         "type": "Up",
         "name": cluster,
@@ -200,7 +200,7 @@ def up(
         "first_id": first_id,
         "racks": None if racks is None else rack_names(racks, "kcluster up --racks a,b,c"),
         "has_tls": tls,
-        "mechanisms": sign_in(context, auth, no_auth),
+        "mechanisms": sasl_mechanisms(context, auth, no_auth),
         "has_acls": acls,
         "has_registry": schema_registry,
     }

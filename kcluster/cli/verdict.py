@@ -34,7 +34,7 @@ NOT_REPEATED = ("output_format", "progress")
 """Parameters that do not belong to a command that repeats a run."""
 
 
-def conclude(report: Report, cluster: str, bootstrap: str | None, command: str) -> Report:
+def store_report(report: Report, cluster: str, bootstrap: str | None, command: str) -> Report:
     """The report with the command that repeats the run. It is stored for `chaos report`."""
     import msgspec
 

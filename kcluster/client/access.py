@@ -20,7 +20,7 @@ from kcluster.client import key_stores
 from kcluster.client.security import PEM, ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
-from kcluster.client_core.sign_in import OtherMechanism, SignIn, choose
+from kcluster.client_core.sign_in import OtherMechanism, SaslExchange, choose
 from kcluster.errors import (
     AuthenticationFailed,
     ConnectionOptions,
@@ -134,7 +134,7 @@ class Access:
             opened, server_hostname=host.rstrip("."), do_handshake_on_connect=False
         )
 
-    def sign_in(self) -> SignIn | None:
+    def sign_in(self) -> SaslExchange | None:
         """A new SASL exchange; None if this client has no user. Raises UsageError when the file
         with its token cannot be read."""
         given = self._security
@@ -149,7 +149,7 @@ class Access:
         credentials = Credentials(
             mechanism, given.user, given.password, token, given.token_extensions
         )
-        return SignIn(credentials, secrets.token_urlsafe(24), "kcluster")
+        return SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster")
 
     def accepts(self, other: OtherMechanism) -> bool:
         """Whether the next authentication can use one of the mechanisms that the broker offers."""
@@ -288,7 +288,7 @@ def open_socket(
 
 
 def secured(
-    opened: socket.socket, host: str, access: Access, sign_in: SignIn | None
+    opened: socket.socket, host: str, access: Access, sign_in: SaslExchange | None
 ) -> socket.socket:
     """Do the TLS handshake and this authentication on a blocking socket, which an error closes."""
     try:

@@ -85,9 +85,9 @@ class Target:
                 "only for a cluster of this machine, kcluster knows the password",
                 "security=ClientSecurity(user=..., password=...)",
             )
-        from kcluster.client.local_user import local_login  # noqa: PLC0415 - rarely needed
+        from kcluster.client.local_user import local_security  # noqa: PLC0415 - rarely needed
 
-        return local_login(self.cluster, self.user)
+        return local_security(self.cluster, self.user)
 
 
 def _ensure_one(where: Where | None, cluster: str | None) -> None:

@@ -7,7 +7,7 @@ from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import locate, running_cluster
 
 
-def local_login(
+def local_security(
     cluster: str, user: str | None = None, password: str = ""
 ) -> tuple[str, ClientSecurity]:
     """The addresses of a running cluster, and the settings with which `user` connects to them. See

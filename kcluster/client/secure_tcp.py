@@ -28,7 +28,7 @@ from kcluster.client.security import ClientSecurity
 from kcluster.client.tls_probe import speaks_tls
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.client_core.mechanisms import Refused
-from kcluster.client_core.sign_in import CORRELATION_BYTES, OtherMechanism, SignIn
+from kcluster.client_core.sign_in import CORRELATION_BYTES, OtherMechanism, SaslExchange
 from kcluster.errors import RemoteProtocolError, UsageError
 
 SECURE_S: Final = 10.0
@@ -45,7 +45,7 @@ class _SecureConnection(Connection):
     """The TLS handshake has begun, and is not complete."""
     wants_to_write: bool = False
     """The handshake goes on when the socket is writable, not when it is readable."""
-    sign_in: SignIn | None = None
+    sign_in: SaslExchange | None = None
     """Set while the client authenticates, for the first time or again."""
     held: deque[memoryview] | None = field(default_factory=deque)
     """Requests that wait for the end of these steps. None when they can be sent."""

@@ -433,13 +433,13 @@ class ProducerCore:
             [state.tp for state in states],
             request,
             PRODUCE_VERSION if self.transactions is None else self.transactions.produce_version,
-            lambda response, now_ms: self._answered(leader, states, response, now_ms),
+            lambda response, now_ms: self._on_response(leader, states, response, now_ms),
             now_ms=now_ms,
             # Longer than the broker's own timeout, so that the broker's answer arrives in time.
             timeout_ms=self.settings.request_ms + 1000,
         )
 
-    def _answered(
+    def _on_response(
         self,
         leader: int,
         states: list[PartitionState],

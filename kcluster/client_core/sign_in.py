@@ -1,7 +1,7 @@
 """Authenticates at a broker with SASL: which requests a new connection sends before all others.
 
-    SignIn.begin()          the first request frame
-    SignIn.answered(frame)  the next one, or None when the client is authenticated
+    SaslExchange.begin()          the first request frame
+    SaslExchange.answered(frame)  the next one, or None when the client is authenticated
 
 ApiVersions tells which version of SaslAuthenticate the broker has. SaslHandshake names the
 mechanism, and SaslAuthenticate carries its tokens. A session may have an end. Before it, the client
@@ -56,7 +56,7 @@ class OtherMechanism(Refused):
         self.offered = offered
 
 
-class SignIn:
+class SaslExchange:
     def __init__(self, credentials: Credentials, nonce: str, client_id: str) -> None:
         """`nonce`: random text, for each authentication another one."""
         self._credentials = credentials

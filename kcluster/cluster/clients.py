@@ -32,7 +32,7 @@ class ClientMethods(RunningCluster):
     def add_user(self, user: str, password: str | None = None) -> ClientSettings:
         """Create a user, and return the settings for its clients. A user that exists gets a
         new password. By default, the password is random."""
-        security.check_signs_in(self.name, self.security)
+        security.check_has_passwords(self.name, self.security)
         security.set_password(self.own_admin, self.security_dir, user, password)
         return self.client_settings(user)
 

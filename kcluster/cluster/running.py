@@ -16,7 +16,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.forks import OfOneProcess, see_fork
 from kcluster.observe.clients import connected_clients
-from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.composing import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -139,7 +139,7 @@ class RunningCluster(OfOneProcess):
 
     def status(self) -> ClusterSnapshot:
         """The state of all brokers and partitions, as `kcluster status -o json` has it."""
-        return ask_snapshot(self._control, self._servers)
+        return request_snapshot(self._control, self._servers)
 
     def clients(self) -> dict[int, list[ClientConnection]]:
         """The open TCP connections of each running broker, by broker id. A client usually has

@@ -38,7 +38,7 @@ RESOURCES: Final = {
 }
 
 
-def check_signs_in(name: str, security: Security) -> None:
+def check_has_passwords(name: str, security: Security) -> None:
     """Raises UsageError when clients of this cluster cannot authenticate with a password."""
     if not set(WITH_PASSWORD) & set(security.mechanisms):
         what = f"cluster {name} has no sign-in with passwords"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcluster.errors import CheckFailed, CorruptLogError, UsageError
 from kcluster.files.verify import Cluster, ReplicaStates, read_metadata
-from kcluster.observe.composing import ask_broker_reports, read_image
+from kcluster.observe.composing import read_image, request_broker_reports
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, holder, recorded_cluster
 
@@ -24,7 +24,8 @@ def target_of(name: str) -> Cluster:
         def replica_states() -> ReplicaStates:
             states = control.states()
             return {
-                id: report.replicas for id, report in ask_broker_reports(servers, states).items()
+                id: report.replicas
+                for id, report in request_broker_reports(servers, states).items()
             }
 
         return Cluster(name, directory, brokers, image, replica_states, recorded.options)

@@ -24,7 +24,7 @@ from kcluster.learn.conditions import (
     Waiting,
 )
 from kcluster.learn.figures import fill_in, fill_in_command
-from kcluster.learn.lesson import Lesson, Read, Step
+from kcluster.learn.lesson import CheckedLesson, Lesson, Step
 from kcluster.learn.progress import Progress
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.wire.events import ClusterEvent
@@ -52,7 +52,7 @@ class OpenLesson:
     """A lesson that the learner has opened. Its places are 0 for the guess, one for each step from
     1 on, and a last one for the explanation."""
 
-    read: Read
+    read: CheckedLesson
     place: int = 0
     chosen: int = 0
     """The number of the choice that the learner has guessed, from 1; 0 for none yet."""
@@ -110,7 +110,7 @@ class OpenLesson:
 
 
 class Course:
-    def __init__(self, lessons: Sequence[Read], progress: Progress) -> None:
+    def __init__(self, lessons: Sequence[CheckedLesson], progress: Progress) -> None:
         self.lessons = lessons
         self.progress = progress
         self.open: OpenLesson | None = None

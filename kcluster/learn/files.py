@@ -20,7 +20,7 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.learn import figures
 from kcluster.learn.commands import HOLD, KILL
 from kcluster.learn.conditions import KINDS, CommandRuns, Condition, GroupIs, TopicIs, parse
-from kcluster.learn.lesson import End, Guess, Lesson, Read, Step
+from kcluster.learn.lesson import CheckedLesson, End, Guess, Lesson, Step
 
 SHIPPED: Final = Path(__file__).with_name("lessons")
 """The lessons that belong to kcluster, in a directory for each language."""
@@ -50,7 +50,7 @@ def shipped() -> Path:
     return found if name[:2].isalpha() and found.is_dir() else SHIPPED / ENGLISH
 
 
-def read_all(directory: Path) -> list[Read]:
+def read_all(directory: Path) -> list[CheckedLesson]:
     """The lessons of a directory. Raises UsageError when it has none, or one with a mistake."""
     try:
         paths = sorted(directory.glob("*.toml"))
@@ -64,7 +64,7 @@ def read_all(directory: Path) -> list[Read]:
     return [read(path) for path in paths]
 
 
-def read(path: Path) -> Read:
+def read(path: Path) -> CheckedLesson:
     """Read a file. Raises UsageError that names the place of the first mistake."""
     try:
         with path.open("rb") as file:
@@ -85,7 +85,7 @@ def read(path: Path) -> Read:
     own = [one.ran for each in conditions for one in each if isinstance(one, CommandRuns)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
-    return Read(
+    return CheckedLesson(
         path.stem, lesson, conditions, needs_groups or any(map(figures.names_a_group, texts)), own
     )
 

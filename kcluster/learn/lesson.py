@@ -57,7 +57,7 @@ class Lesson(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Commands that run when the lesson begins, after that."""
 
 
-class Read(msgspec.Struct, frozen=True):
+class CheckedLesson(msgspec.Struct, frozen=True):
     """A lesson that was read from its file and checked."""
 
     name: str

@@ -2,7 +2,7 @@
 
 There are three sources: the supervisor (processes), the coordinator or, while it is down, any
 broker (the metadata image with leaders and ISRs), and every broker (the state of its replicas).
-They are queried once (`ask_snapshot`), or push their changes (`watch.py`).
+They are queried once (`request_snapshot`), or push their changes (`watch.py`).
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ from kcluster.supervisor_client.control import BusClient, ControlClient, running
 from kcluster.wire import bus, monitoring
 from kcluster.wire import control as c
 
-PATIENCE_MS = 3_000
-"""The timeout of a second request to brokers that run but did not respond within QUESTION_MS."""
+SECOND_REQUEST_MS = 3_000
+"""The timeout of a second request to brokers that run but did not respond within REQUEST_MS."""
 
-QUESTION_MS = 1_000
+REQUEST_MS = 1_000
 """The timeout of a request. It is short because a paused process never responds."""
 
 
@@ -76,15 +76,15 @@ class BrokerReport(msgspec.Struct, eq=False):
         self.is_current = True
 
 
-def ask_snapshot(control: ControlClient, servers: BusClient) -> ClusterSnapshot:
+def request_snapshot(control: ControlClient, servers: BusClient) -> ClusterSnapshot:
     """Query all processes. Raises UsageError when the supervisor does not respond."""
     description = control.describe()
     states = [info.state for info in description.processes]
     image = read_image(servers, states)
-    return compose(description, image, ask_broker_reports(servers, states))
+    return build_snapshot(description, image, request_broker_reports(servers, states))
 
 
-def compose(
+def build_snapshot(
     description: c.Description,
     image: ClusterImage | None,
     reports: dict[int, BrokerReport],
@@ -167,7 +167,7 @@ def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterIma
     brokers; None when nobody responds."""
     coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
     for group in (coordinator, running_brokers(states)):
-        responses = servers.ask(group, monitoring.DescribeImage, QUESTION_MS)
+        responses = servers.ask(group, monitoring.DescribeImage, REQUEST_MS)
         images = [
             (message.metadata_offset, payload)
             for message, payload in responses.values()
@@ -187,16 +187,16 @@ def image_of(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
     return image
 
 
-def ask_broker_reports(
+def request_broker_reports(
     servers: BusClient, states: list[bus.ProcessState]
 ) -> dict[int, BrokerReport]:
     """Request the report of each running broker, by its id. Brokers that did not respond are left
     out."""
     running = running_brokers(states)
-    responses = servers.ask(running, monitoring.DescribeReplicas, QUESTION_MS)
+    responses = servers.ask(running, monitoring.DescribeReplicas, REQUEST_MS)
     if late := [state for state in running if state.id not in responses]:
         # On a busy machine a response may take longer. A missing response is reported as a problem.
-        responses |= servers.ask(late, monitoring.DescribeReplicas, PATIENCE_MS)
+        responses |= servers.ask(late, monitoring.DescribeReplicas, SECOND_REQUEST_MS)
     reports = {}
     for id, (message, _) in sorted(responses.items()):
         if isinstance(message, monitoring.Replicas):

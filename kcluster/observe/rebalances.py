@@ -258,7 +258,7 @@ class _Reader:
 # --- words --------------------------------------------------------------------------------
 
 
-class Said(NamedTuple):
+class TextLine(NamedTuple):
     """A line about an entry."""
 
     at_ms: int | None
@@ -267,15 +267,17 @@ class Said(NamedTuple):
     text: str
 
 
-def lines_of(entry: Entry) -> Iterator[Said]:
+def lines_of(entry: Entry) -> Iterator[TextLine]:
     """The first line says what the entry is. The others have its details in the order of time."""
-    yield Said(entry.at_ms, "head", _head(entry))
+    yield TextLine(entry.at_ms, "head", _head(entry))
     if entry.kind in ("coordinator", "epoch"):
         return  # The first line has their only step.
-    steps = [Said(s.at_ms, "late" if s.kind in TOO_LATE else "step", s.text) for s in entry.steps]
-    moves = [Said(move.at_ms, "move", move.text) for move in entry.moves]
+    steps = [
+        TextLine(s.at_ms, "late" if s.kind in TOO_LATE else "step", s.text) for s in entry.steps
+    ]
+    moves = [TextLine(move.at_ms, "move", move.text) for move in entry.moves]
     yield from heapq.merge(steps, moves, key=attrgetter("at_ms"))
-    yield from (Said(None, "summary", text) for text in entry.summary)
+    yield from (TextLine(None, "summary", text) for text in entry.summary)
 
 
 def _head(entry: Entry) -> str:

@@ -22,9 +22,15 @@ import zmq
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.model import COORDINATOR
-from kcluster.observe.composing import BrokerReport, Partitions, compose, image_of
+from kcluster.observe.composing import BrokerReport, Partitions, build_snapshot, image_of
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.supervisor_client.control import ANSWERS, ClientContext, ZmqClient, lost, make_dealer
+from kcluster.supervisor_client.control import (
+    RESPONSES,
+    ClientContext,
+    ZmqClient,
+    lost,
+    make_dealer,
+)
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire import bus, monitoring
 from kcluster.wire import control as c
@@ -128,7 +134,7 @@ class Watch(ZmqClient):
         self._has_new_state = False
         events, self._events = self._events, []
         assert self._description is not None
-        snapshot = compose(self._description, self._image, self._reports, self._partitions)
+        snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
         return Update(snapshot, events)
 
     def _is_gone(self, now_s: float) -> bool:
@@ -157,7 +163,9 @@ class Watch(ZmqClient):
                 (self._follows, c.Follow(self._after, LEASE_MS)),
                 (self._watches, c.Watch(lease_ms=LEASE_MS)),
             ):
-                self._supervisor.send(self._encoder.encode(c.Asked(number, command)), zmq.NOBLOCK)
+                self._supervisor.send(
+                    self._encoder.encode(c.NumberedRequest(number, command)), zmq.NOBLOCK
+                )
         for source in self._sources.values():
             if now_s - source.requested_s > RENEW_S:
                 self._request_pushes(source, source.request)
@@ -191,7 +199,7 @@ class Watch(ZmqClient):
 
     def _receive_from_supervisor(self) -> None:
         while self._supervisor.poll(0):
-            response = ANSWERS.decode(self._supervisor.recv()).answer
+            response = RESPONSES.decode(self._supervisor.recv()).answer
             self._received_s = time.monotonic()
             match response:
                 case c.NewEvents(events):

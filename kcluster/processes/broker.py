@@ -41,8 +41,8 @@ def run(arguments: ServerArguments) -> int:
         connections_max=lambda: settings.int("max.connections"),
         descriptors_max=lambda: shares(platform.file_limit()).clients,
         idle_ms=limit(settings.int("connections.max.idle.ms")),
-        has_sign_in=bool(arguments.security.mechanisms),
-        sign_in_bytes_max=limit(settings.int("sasl.server.max.receive.size")),
+        has_authentication=bool(arguments.security.mechanisms),
+        authentication_bytes_max=limit(settings.int("sasl.server.max.receive.size")),
         say=runtime.write_log,
     )
     if arguments.security.has_tls:
@@ -65,9 +65,9 @@ def run(arguments: ServerArguments) -> int:
     core.admission.stopwatch = time.thread_time_ns
     core.state.security = arguments.security
     if arguments.security.mechanisms:
-        from kcluster.processes.sign_in import require_sign_in  # noqa: PLC0415 - rarely needed
+        from kcluster.processes.sign_in import require_authentication  # noqa: PLC0415 - rarely needed
 
-        require_sign_in(core, runtime, Path(arguments.security_dir))
+        require_authentication(core, runtime, Path(arguments.security_dir))
     server = world.server
     core.status.meter = lambda: (server.meter.read(), len(server.connections))
     core.status.shortages = lambda: find_shortages(server, world.volume())

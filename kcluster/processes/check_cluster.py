@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kcluster.errors import UsageError
 from kcluster.model import COORDINATOR, counted
-from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.composing import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes import certificates
 from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
@@ -75,7 +75,7 @@ def _check_running(name: str, pid: int) -> Iterator[Finding]:
     what = f"cluster {name}"
     try:
         with connect(name) as control, BusClient() as servers:
-            snapshot = ask_snapshot(control, servers)
+            snapshot = request_snapshot(control, servers)
     except UsageError as error:
         yield Finding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return

@@ -3,7 +3,7 @@
     traces of server processes --.
     starts, ends, commands ------+--> Chronicle --> journal on disk, and clients that follow events
 
-A `Chronicle` only records. Nothing in the cluster depends on it.
+A `EventRecorder` only records. Nothing in the cluster depends on it.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ RESTARTS = {
 }
 
 
-class Chronicle:
+class EventRecorder:
     def __init__(self, next_seq: int, keep: Callable[[Sequence[ClusterEvent]], None]) -> None:
         """`next_seq` is the number of the next event. New events are passed to `keep` in order."""
         self.next_seq = next_seq

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from kcluster.errors import NotFound, NotRunning, UsageError
-from kcluster.model import COORDINATOR, REGISTRY, process_meant
+from kcluster.model import COORDINATOR, REGISTRY, process_of_id
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.clock import ClockCommands
 from kcluster.processes.server import FAULT_INJECTION, has_faulty_disks
@@ -60,7 +60,7 @@ class Commands:
         self._events.extend(events)
         self.on_events(events)
 
-    async def carry_out(self, command: c.Command) -> c.Answer:
+    async def carry_out(self, command: c.Command) -> c.Response:
         """The method of a command refuses it by raising UsageError."""
         try:
             return await self._carry_out(command)
@@ -69,12 +69,12 @@ class Commands:
         except StartFailed as failed:
             return self._not_started(failed)
 
-    async def _carry_out(self, command: c.Command) -> c.Answer:
+    async def _carry_out(self, command: c.Command) -> c.Response:
         supervisor = self._supervisor
         if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
             raise NotRunning("the cluster is being stopped", "", self._hint("up"))
         if ids := getattr(command, "ids", None):
-            ids = [process_meant(id, supervisor.processes) for id in ids]
+            ids = [process_of_id(id, supervisor.processes) for id in ids]
             self._check_known([*ids, *getattr(command, "paused", ())])
             command = msgspec.structs.replace(command, ids=ids)
         match command:

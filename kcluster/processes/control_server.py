@@ -65,7 +65,7 @@ class ControlServer:
         self._watchers: dict[bytes, _Follower] = {}
         self._watch_handle: asyncio.TimerHandle | None = None
         commands.on_events = self._send_events
-        self._decoder = msgspec.msgpack.Decoder(c.Asked)
+        self._decoder = msgspec.msgpack.Decoder(c.NumberedRequest)
         self._encoder = msgspec.msgpack.Encoder()
         self._fd: int = self._socket.getsockopt(zmq.FD)  # type: ignore[assignment]
         loop.add_reader(self._fd, self._drain)
@@ -141,7 +141,7 @@ class ControlServer:
         if self._watchers:
             self._send_all(self._watchers, self._commands.describe())
 
-    def _send_all(self, followers: dict[bytes, _Follower], response: c.Answer) -> None:
+    def _send_all(self, followers: dict[bytes, _Follower], response: c.Response) -> None:
         """Send `response` to all whose leases have not ended, and remove the others."""
         if not followers:
             return
@@ -153,9 +153,9 @@ class ControlServer:
                 self._send(identity, follower.number, response)
         self._drain()
 
-    def _send(self, identity: bytes, number: int, response: c.Answer) -> None:
+    def _send(self, identity: bytes, number: int, response: c.Response) -> None:
         """Send a response. It is dropped when the client has ended or does not read."""
-        frames = [identity, self._encoder.encode(c.Answered(number, response))]
+        frames = [identity, self._encoder.encode(c.NumberedResponse(number, response))]
         with contextlib.suppress(zmq.Again):
             self._socket.send_multipart(frames, zmq.NOBLOCK)
 
@@ -167,7 +167,7 @@ class ControlServer:
                 self._send(identity, number, c.Working(recoveries))
                 self._drain()
 
-    async def _respond(self, identity: bytes, request: c.Asked) -> None:
+    async def _respond(self, identity: bytes, request: c.NumberedRequest) -> None:
         reports = None
         if isinstance(request.command, STARTS):
             reports = self._loop.create_task(self._send_recoveries(identity, request.number))
@@ -185,7 +185,7 @@ class ControlServer:
             if reports is not None:
                 reports.cancel()
         self._socket.send_multipart(
-            [identity, self._encoder.encode(c.Answered(request.number, response))]
+            [identity, self._encoder.encode(c.NumberedResponse(request.number, response))]
         )
         # Sending resets the descriptor, so messages that arrived in the meantime are read here.
         self._drain()

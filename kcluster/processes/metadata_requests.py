@@ -15,7 +15,7 @@ from kcluster.model import NO_LEADER
 from kcluster.processes.waiting import now_ms
 from kcluster.wire.monitoring import DescribeImage
 
-ASK_AGAIN_MS = 1_000
+RETRY_MS = 1_000
 """After this time without a response, the coordinator is asked again. It may have restarted."""
 
 LED_POLL_MS = 5
@@ -52,7 +52,7 @@ class MetadataRequests:
     async def replicas_of(self, ids: Sequence[int], deadline: int) -> list[str] | None:
         """The partitions with a replica on one of these brokers. None when the coordinator does not
         respond."""
-        while (image := await self._image(min(deadline, now_ms() + ASK_AGAIN_MS))) is None:
+        while (image := await self._image(min(deadline, now_ms() + RETRY_MS))) is None:
             if now_ms() >= deadline:
                 return None
         return [

@@ -15,7 +15,7 @@ from kcluster.world.slow_work import SlowWork
 SECRET_BYTES = 32
 
 
-def require_sign_in(core: BrokerCore, runtime: ServerRuntime, security_dir: Path) -> None:
+def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_dir: Path) -> None:
     """Raises UsageError when the file with the keys for tokens cannot be used."""
     has_tokens = "OAUTHBEARER" in core.state.security.mechanisms
     url = core.state.settings.text(SETTING) if has_tokens else ""
@@ -24,7 +24,7 @@ def require_sign_in(core: BrokerCore, runtime: ServerRuntime, security_dir: Path
     except OSError as error:  # the broker also has to start on a full disk
         runtime.write_log(f"salts for unknown users will change at the next start: {error}")
         secret = os.urandom(SECRET_BYTES)
-    core.require_sign_in(
+    core.require_authentication(
         SystemRandom(),
         SlowWork(runtime.loop, runtime.post).begin,
         TokenKeys(url, runtime.write_log).read,

@@ -30,7 +30,7 @@ import msgspec
 from kcluster.core import traces
 from kcluster.core.turn import Event, Received, Send
 from kcluster.model import COORDINATOR, SUPERVISOR, counted
-from kcluster.processes.chronicle import Chronicle, Fields
+from kcluster.processes.chronicle import EventRecorder, Fields
 from kcluster.processes.compactors import EXIT_NOT_STARTED, Compactors
 from kcluster.processes.faults import Faults
 from kcluster.processes.journal import Journal
@@ -113,7 +113,7 @@ class Supervisor:
         self.metadata = MetadataRequests(lambda asked: self.send([COORDINATOR], asked), loop)
         self.journal = Journal(workdir.directory / "logs", workdir.cluster.first_id)
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
-        self.recorder = Chronicle(self.journal.next_seq, self._keep)
+        self.recorder = EventRecorder(self.journal.next_seq, self._keep)
         self.faults = Faults(
             self.processes,
             self.waiting,

@@ -18,7 +18,7 @@ from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.model import TopicPartition, counted, time_text
-from kcluster.observe.composing import ask_broker_reports, compose
+from kcluster.observe.composing import build_snapshot, request_broker_reports
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.reassignment.plan import Move, throttled
 
@@ -140,8 +140,8 @@ class Reassigner:
 
     def _partitions(self) -> list[PartitionStatus]:
         description, image = self.control.describe(), self.image()
-        reports = ask_broker_reports(self._connections.servers, self.control.states())
-        return compose(description, image, reports).partitions
+        reports = request_broker_reports(self._connections.servers, self.control.states())
+        return build_snapshot(description, image, reports).partitions
 
     def sizes(self) -> dict[TopicPartition, int]:
         """Return the size of each partition in bytes, which is that of its largest replica."""

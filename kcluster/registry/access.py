@@ -27,7 +27,7 @@ from kcluster.client.security import ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
 from kcluster.client_core.security_operations import describe_acls_at
-from kcluster.client_core.sign_in import SignIn
+from kcluster.client_core.sign_in import SaslExchange
 from kcluster.config.principal_rules import parse_rules, user_of
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
@@ -138,7 +138,7 @@ class Gate:
         host = local_host(self._cluster.hosts[0])
 
         def authenticate_at(broker: ProcessInfo) -> str | None:
-            sign_in = SignIn(credentials, secrets.token_urlsafe(24), "kcluster-registry")
+            sign_in = SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster-registry")
             opened = socket.create_connection((host, broker.port), BROKER_S)
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
@@ -205,4 +205,4 @@ def _user_and_password(value: str) -> tuple[str, str]:
 
 
 def _unauthenticated(why: str) -> RegistryError:
-    return RegistryError(Code.NOT_SIGNED_IN, why)
+    return RegistryError(Code.NOT_AUTHENTICATED, why)

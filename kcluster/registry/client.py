@@ -27,7 +27,7 @@ import msgspec
 
 from kcluster import clock
 from kcluster.client import access
-from kcluster.client.local_user import local_login
+from kcluster.client.local_user import local_security
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import (
     ConnectionOptions,
@@ -49,7 +49,7 @@ SLOW_S: Final = 5.0
 """A registry that takes so long to refuse its first request counts as down. Ours takes 10 s while
 its brokers are down."""
 
-ANSWER_BYTES_MAX: Final = 64 << 20
+RESPONSE_BYTES_MAX: Final = 64 << 20
 
 REASON_MAX: Final = 10_000
 """How many characters an error shows of the reason for a refusal."""
@@ -117,7 +117,7 @@ class NoResponse(Unreachable, NotRunning):
 
 
 class _TooLarge(OSError):
-    """A response has more than ANSWER_BYTES_MAX."""
+    """A response has more than RESPONSE_BYTES_MAX."""
 
 
 def split_url(text: str) -> tuple[str, str, str]:
@@ -391,8 +391,8 @@ class RegistryClient:
         body, deadline = bytearray(), time.monotonic() + self.timeout_s
         while piece := response.read1(1 << 16):
             body += piece
-            if len(body) > ANSWER_BYTES_MAX:
-                raise _TooLarge(f"its answer has more than {ANSWER_BYTES_MAX:,} bytes")
+            if len(body) > RESPONSE_BYTES_MAX:
+                raise _TooLarge(f"its answer has more than {RESPONSE_BYTES_MAX:,} bytes")
             if time.monotonic() > deadline:
                 raise TimeoutError
         return bytes(body)
@@ -463,12 +463,13 @@ msgspec.json.Decoder(tuple[Entry, _Failure, _Level, _Reasons])
 
 def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:
     """A client for the registry of a running cluster of this machine; None if it has none. With
-    `user`, it authenticates as `local_login` does; otherwise it may do everything, as the owner."""
+    `user`, it authenticates as `local_security` does; otherwise it may do everything, as the
+    owner."""
     stored = running_cluster(cluster)
     if not stored.registry_url:
         return None
     if user is not None or stored.security == Security():
-        return RegistryClient(stored.registry_url, local_login(cluster, user)[1])
+        return RegistryClient(stored.registry_url, local_security(cluster, user)[1])
     files = security_dir(locate(cluster))
     ca = str(files / "ca.pem") if stored.security.has_tls else ""
     owner = ClientSecurity(ca=ca, token_file=str(registry_token_file(files)))

@@ -10,7 +10,7 @@ from kcluster.errors import KclusterError
 class Code(enum.IntEnum):
     """The first three digits of a code are the HTTP status."""
 
-    NOT_SIGNED_IN = 40101
+    NOT_AUTHENTICATED = 40101
     NOT_PERMITTED = 40301
     NO_SUBJECT = 40401
     NO_VERSION = 40402

@@ -28,13 +28,13 @@ from kcluster.wire import bus
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
 
-ANSWER_MS = 5_000
+RESPONSE_MS = 5_000
 """The default timeout of a request. Commands that take longer have their own."""
 
 SLACK_MS = 2_000
 """Added to the timeout of a command, which the supervisor itself keeps."""
 
-LOOK_MS = 250
+CHECK_MS = 250
 """How often a client that waits for a response checks that the supervisor still responds."""
 
 SILENT_S = 10
@@ -97,7 +97,7 @@ def make_dealer(context: zmq.Context[Any], endpoint: str) -> zmq.Socket[bytes]:
     return socket
 
 
-ANSWERS: Final = msgspec.msgpack.Decoder(c.Answered)
+RESPONSES: Final = msgspec.msgpack.Decoder(c.NumberedResponse)
 """Made at the import, because msgspec 0.22 may crash when two threads make the first decoder of a
 type at the same time."""
 
@@ -133,7 +133,7 @@ class ControlClient(ZmqClient):
 
         An older release may have started it. Its coordinator has the id 0 and understands no
         request of this release, so it is left out."""
-        response = self._request(c.Describe(), ANSWER_MS)
+        response = self._request(c.Describe(), RESPONSE_MS)
         assert isinstance(response, c.Description)
         response.processes[:] = [
             info
@@ -146,7 +146,7 @@ class ControlClient(ZmqClient):
         """The states of all server processes, the coordinator first."""
         return [info.state for info in self.describe().processes]
 
-    def command(self, command: c.Command, timeout_ms: int = ANSWER_MS) -> c.Done:
+    def command(self, command: c.Command, timeout_ms: int = RESPONSE_MS) -> c.Done:
         """Have the supervisor carry out the command. Raises UsageError when that refuses it, and
         ControlTimeout when it does not respond."""
         own_ms: int = getattr(command, "timeout_ms", 0)
@@ -176,7 +176,7 @@ class ControlClient(ZmqClient):
         while True:
             now = clock.monotonic()
             if now - sent_at > FOLLOW_AGAIN_S:
-                self._socket.send(self._encoder.encode(c.Asked(number, c.Follow(after))))
+                self._socket.send(self._encoder.encode(c.NumberedRequest(number, c.Follow(after))))
                 sent_at = now
             silent_s = now - received_at
             if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_stopped(self._pid)):
@@ -184,7 +184,7 @@ class ControlClient(ZmqClient):
             if not self._socket.poll(min(patience_ms, int(FOLLOW_AGAIN_S * 1000))):
                 yield []
                 continue
-            envelope = ANSWERS.decode(self._socket.recv())
+            envelope = RESPONSES.decode(self._socket.recv())
             if envelope.number != number:
                 continue
             response = envelope.answer
@@ -199,29 +199,31 @@ class ControlClient(ZmqClient):
                 is_begun = True
                 yield new
 
-    def _request(self, command: c.Command, timeout_ms: int) -> c.Answer:
+    def _request(self, command: c.Command, timeout_ms: int) -> c.Response:
         see_fork()
         with self._lock:
             return self._send_and_receive(command, timeout_ms)
 
-    def _send_and_receive(self, command: c.Command, timeout_ms: int) -> c.Answer:
+    def _send_and_receive(self, command: c.Command, timeout_ms: int) -> c.Response:
         number = next(self._numbers)
-        self._socket.send(self._encoder.encode(c.Asked(number, command)))
+        self._socket.send(self._encoder.encode(c.NumberedRequest(number, command)))
         received_at = clock.monotonic()
         deadline = received_at + timeout_ms / 1000
         while True:
             left_ms = (deadline - clock.monotonic()) * 1000
-            if not self._socket.poll(max(0, min(int(left_ms) + 1, LOOK_MS))):
+            if not self._socket.poll(max(0, min(int(left_ms) + 1, CHECK_MS))):
                 silent_s = clock.monotonic() - received_at
                 if silent_s > SILENT_S or _is_stopped(self._pid):
                     raise silent(self.name, self._pid)
                 if left_ms <= 0:
                     raise self._late(timeout_ms) if silent_s < 1 else silent(self.name, self._pid)
                 # While the supervisor carries out a long command, it still responds to this one.
-                self._socket.send(self._encoder.encode(c.Asked(next(self._numbers), c.Describe())))
+                self._socket.send(
+                    self._encoder.encode(c.NumberedRequest(next(self._numbers), c.Describe()))
+                )
                 continue
             received_at = clock.monotonic()
-            envelope = ANSWERS.decode(self._socket.recv())
+            envelope = RESPONSES.decode(self._socket.recv())
             if envelope.number != number:
                 continue
             if not isinstance(envelope.answer, c.Working):
@@ -303,7 +305,7 @@ class BusClient(ZmqClient):
         self,
         processes: Sequence[bus.ProcessState],
         make_request: Callable[[int], bus.Message],
-        timeout_ms: int = ANSWER_MS,
+        timeout_ms: int = RESPONSE_MS,
         payload: Sequence[bytes] = (),
     ) -> dict[int, tuple[bus.Message, list[bytes]]]:
         """Send the message `make_request(number)` to each process, and return the responses by

@@ -21,7 +21,7 @@ from kcluster.tui.canvas import Canvas
 from kcluster.tui.dialog import Dialog, Prompt
 from kcluster.tui.ending import TuiEnding
 from kcluster.tui.event_panel import command
-from kcluster.tui.feeds import LoadFeed, PageFeed, carry_out, text_of, work
+from kcluster.tui.feeds import LoadFeed, PageFeed, start_action, text_of, work
 from kcluster.tui.frame import BROKERS_LINE, Frame
 from kcluster.tui.load_figures import LoadState
 from kcluster.tui.page import Page
@@ -236,7 +236,7 @@ class Top(App[str]):
 
             self.do_soon(show)
 
-        carry_out(action, ended)
+        start_action(action, ended)
 
     # --- keys and clicks ------------------------------------------------------------------
 

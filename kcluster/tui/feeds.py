@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from kcluster.chaos.plan import LoadPlan, LoadTask
-from kcluster.chaos.published import Figures, Verdict
+from kcluster.chaos.published import Figures, PublishedVerdict
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
 from kcluster.tui.actions import LOAD, Action
@@ -34,7 +34,7 @@ FIGURES_S: Final = 0.4
 """Figures of the load are shown at least this far apart, so that its rate does not flicker."""
 
 
-def carry_out(action: Action, ended: Callable[[str, str], object]) -> threading.Thread:
+def start_action(action: Action, ended: Callable[[str, str], object]) -> threading.Thread:
     """Run the action in a thread, which then calls `ended` with the error, or with "", and with
     what the action has returned if that is text."""
 
@@ -110,7 +110,7 @@ class LoadFeed(threading.Thread):
     def __init__(
         self,
         cluster: str,
-        on_figures: Callable[[Figures | Verdict], object],
+        on_figures: Callable[[Figures | PublishedVerdict], object],
         on_problem: Callable[[str], object],
     ) -> None:
         super().__init__(name="load", daemon=True)
@@ -141,7 +141,7 @@ class LoadFeed(threading.Thread):
             self.problem = f"error: {error}"
             self._on_problem(self.problem)
         else:
-            self._on_figures(msgspec.convert(self.report, Verdict, from_attributes=True))
+            self._on_figures(msgspec.convert(self.report, PublishedVerdict, from_attributes=True))
 
     def _show_progress(self, progress: object) -> None:
         from kcluster.chaos import report  # noqa: PLC0415 - too slow for the start of the TUI

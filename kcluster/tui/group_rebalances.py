@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from kcluster.command_hints import quoted, typed
 from kcluster.model import OFFSETS_TOPIC, counted
 from kcluster.observe.local_time import clock
-from kcluster.observe.rebalances import GroupHistory, Said, explain_group, is_about, lines_of
+from kcluster.observe.rebalances import GroupHistory, TextLine, explain_group, is_about, lines_of
 from kcluster.observe.returns import returned_lines
 from kcluster.tui.lines import Line, clean, labelled
 from kcluster.tui.page_sources import JournalSummary
@@ -34,7 +34,7 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     """The rebalances with their details, the newest first. Before them come the records that a
     share group has not accepted."""
     newest = history.entries[-ENTRIES_MAX:]
-    said = [Said(*line) for line in returned_lines(history.returned)]
+    said = [TextLine(*line) for line in returned_lines(history.returned)]
     said += [line for entry in reversed(newest) for line in lines_of(entry)]
     rows = [row for line in said for row in _rows(line, width)]
     note = ""
@@ -51,10 +51,10 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
 def event_rows(events: Sequence[ClusterEvent], width: int) -> list[Line]:
     """The texts of events with their times, the newest first."""
     newest = reversed(events[-ENTRIES_MAX:])
-    return [row for each in newest for row in _rows(Said(each.at_ms, "head", each.text), width)]
+    return [row for each in newest for row in _rows(TextLine(each.at_ms, "head", each.text), width)]
 
 
-def _rows(said: Said, width: int) -> list[Line]:
+def _rows(said: TextLine, width: int) -> list[Line]:
     at = f" {'' if said.at_ms is None else clock(said.at_ms):12}  "
     indent = "" if said.kind == "head" else "  "
     texts = wrapped(clean(said.text), width - len(at) - len(indent))

@@ -46,7 +46,7 @@ REBALANCES: Final = frozenset(
 """The states in which partitions are being assigned anew."""
 
 
-class Found(NamedTuple):
+class FetchedGroups(NamedTuple):
     at_ms: int
     """Monotonic time."""
     listed: list[GroupListing] | None
@@ -75,7 +75,7 @@ class GroupFeed:
         self.every_s = EVERY_S
         """How long to wait before the next `fetch`."""
 
-    def fetch(self, shown: Collection[str]) -> Found:
+    def fetch(self, shown: Collection[str]) -> FetchedGroups:
         """`shown`: the names of the groups on the screen. New groups are described, too."""
         began_s = time.thread_time()
         admin = self.connections.admin()
@@ -101,7 +101,7 @@ class GroupFeed:
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
         least_s = EXTERNAL_EVERY_S if self._view.is_external else EVERY_S
         self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
-        return Found(int(now_s * 1000), listed, committed, described, unfinished, in_flight)
+        return FetchedGroups(int(now_s * 1000), listed, committed, described, unfinished, in_flight)
 
     def _in_flight(self, names: list[str]) -> dict[str, InFlight]:
         if not names or self._view.is_external:
@@ -184,7 +184,7 @@ class GroupWatch:
         the TUI asks for that several times a second."""
         self._worst_first: list[WatchedGroup] | None = None
 
-    def take(self, found: Found, snapshot: ClusterSnapshot | None) -> None:
+    def take(self, found: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
         self.now_ms = found.at_ms
         self.looks += 1
         self._worst_first = None

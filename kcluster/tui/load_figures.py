@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from kcluster.chaos.published import Figures, PublishedLoad, Verdict
+from kcluster.chaos.published import Figures, PublishedLoad, PublishedVerdict
 
 
 @dataclass(slots=True)
@@ -15,12 +15,12 @@ class LoadState:
     figures: Figures | None = None
     rate: float | None = None
     """Records per second. None until the load has reported twice."""
-    report: Verdict | None = None
+    report: PublishedVerdict | None = None
     problem: str = ""
     command: str = ""
 
-    def update(self, latest: Figures | Verdict) -> None:
-        if isinstance(latest, Verdict):
+    def update(self, latest: Figures | PublishedVerdict) -> None:
+        if isinstance(latest, PublishedVerdict):
             self.phase, self.report = "over", latest
             return
         before = self.figures

@@ -22,7 +22,7 @@ NOT_IN_HISTORY: Final = frozenset({"segment", "retention", "share"})
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class PartitionData:
     history: History | None = None
     logs: LogHistory = NOTHING
     stopped: dict[int, ReplicaStatus] = field(default_factory=dict)
@@ -42,7 +42,7 @@ class PartitionFiles:
 
     def find(
         self, snapshot: ClusterSnapshot, partition: PartitionStatus, events: Iterable[ClusterEvent]
-    ) -> Found:
+    ) -> PartitionData:
         """`events` are the last ones that the TUI has. The journal is read when one of them is
         about the partition and has not been read yet."""
         history, logs = self._journal.get(Path(snapshot.directory) / "logs", events)
@@ -58,7 +58,7 @@ class PartitionFiles:
             compacted = logs.compacted.get(id)
             compacted_end = compacted.end if compacted is not None else 0
             files[id] = list(table(places[id] / str(self._tp), log_end, compacted_end))
-        return Found(history, logs, stopped, files)
+        return PartitionData(history, logs, stopped, files)
 
     def _is_relevant(self, event: ClusterEvent) -> bool:
         is_about = event.topic == self._tp.topic and event.partition in (-1, self._tp.partition)

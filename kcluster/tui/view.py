@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from kcluster.model import COORDINATOR, address_text, process_meant
+from kcluster.model import COORDINATOR, address_text, process_of_id
 from kcluster.observe.outages import Outages
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -300,7 +300,7 @@ class View:
     def select(self, id: int) -> bool:
         """False when there is no such broker."""
         ids = self._ids()
-        id = process_meant(id, ids)
+        id = process_of_id(id, ids)
         if id not in ids:
             return False
         self.selected = id

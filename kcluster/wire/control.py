@@ -389,14 +389,14 @@ class NewEvents(msgspec.Struct, frozen=True, tag="Told"):
     the journal may have those events."""
 
 
-Answer = Description | Done | Refused | ClockAdvanced | NewEvents | Working
+Response = Description | Done | Refused | ClockAdvanced | NewEvents | Working
 
 
-class Asked(msgspec.Struct, frozen=True, array_like=True):
+class NumberedRequest(msgspec.Struct, frozen=True, array_like=True):
     number: int
     command: Command
 
 
-class Answered(msgspec.Struct, frozen=True, array_like=True):
+class NumberedResponse(msgspec.Struct, frozen=True, array_like=True):
     number: int
-    answer: Answer
+    answer: Response

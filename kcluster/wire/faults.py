@@ -16,7 +16,7 @@ from typing import ClassVar, Final, TypeAlias
 import msgspec
 
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import COORDINATOR, SUPERVISOR, process_meant
+from kcluster.model import COORDINATOR, SUPERVISOR, process_of_id
 from kcluster.wire.request_fault import RequestFault
 
 COORDINATOR_NAMES: Final = ("coordinator", "controller")
@@ -122,7 +122,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
     def of_processes(self, known: Container[int]) -> LinkFault:
         """The same fault with bus addresses in place of ids as users give them."""
         left, right = (
-            [process_meant(id, known) for id in side] for side in (self.left, self.right)
+            [process_of_id(id, known) for id in side] for side in (self.left, self.right)
         )
         return msgspec.structs.replace(self, left=left, right=right)
 
@@ -236,7 +236,7 @@ class DiskFault(msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
         return self.brokers
 
     def of_processes(self, known: Container[int]) -> DiskFault:
-        ids = [process_meant(id, known) for id in self.brokers]
+        ids = [process_of_id(id, known) for id in self.brokers]
         return msgspec.structs.replace(self, brokers=ids)
 
     @property

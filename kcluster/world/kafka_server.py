@@ -83,8 +83,8 @@ class KafkaServer:
         connections_max: Callable[[], int] = lambda: 4000,
         descriptors_max: Callable[[], int] = lambda: 1 << 20,
         idle_ms: int = 600_000,
-        has_sign_in: bool = False,
-        sign_in_bytes_max: int = 524_288,
+        has_authentication: bool = False,
+        authentication_bytes_max: int = 524_288,
         say: Callable[[str], None] | None = None,
     ) -> None:
         """Bind all addresses (see `Acceptor`). Connections are accepted from `start` on.
@@ -93,13 +93,13 @@ class KafkaServer:
         `queued.max.request.bytes`, `max.connections` and `connections.max.idle.ms`.
         `descriptors_max` is the number of connections that the process has descriptors for. The
         limits that are functions may change, and are called for each new connection. With
-        `has_sign_in`, a request may have only `sign_in_bytes_max` until a reply has
+        `has_authentication`, a request may have only `authentication_bytes_max` until a reply has
         `is_authenticated`. `say` gets lines for the log file."""
         self.loop = loop
         self.disk = disk
         self.request_bytes_max = request_bytes_max
-        self.has_sign_in = has_sign_in
-        self.sign_in_bytes_max = sign_in_bytes_max
+        self.has_authentication = has_authentication
+        self.authentication_bytes_max = authentication_bytes_max
         self.queued_bytes_max = queued_bytes_max
         self.large_bytes = queued_bytes_max // SMALL_PART
         """Frames of more bytes are large: they are read in `rounds`, and get less memory."""

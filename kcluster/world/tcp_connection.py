@@ -87,8 +87,8 @@ class TcpConnection:
         self.paused_at = now
         self.opened_at = now
         self.request_bytes_max = server.request_bytes_max
-        if server.has_sign_in:
-            self.request_bytes_max = min(self.request_bytes_max, server.sign_in_bytes_max)
+        if server.has_authentication:
+            self.request_bytes_max = min(self.request_bytes_max, server.authentication_bytes_max)
         self.deadline = now + server.idle_s
         """When the connection expires, by the loop's clock, unless the client sends or reads."""
         self._is_queued = False
@@ -314,7 +314,7 @@ class TcpConnection:
             server.unhandled[self.id] = self
             if not self._has_framed:
                 self._has_framed = True
-                if not server.has_sign_in:
+                if not server.has_authentication:
                     del server.silent[self.id]
             self.deadline = server.loop.time() + server.idle_s
         return position

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from kcluster.chaos import findings
 from kcluster.chaos.faults import Fault
-from kcluster.chaos.findings import Finding, Producer
+from kcluster.chaos.findings import Finding, ProducerGuarantees
 from kcluster.chaos.verdict import Place, Verdict
 from kcluster.core import traces as t
 from kcluster.observe.process_history import UNKNOWN
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
 
-ONE = Producer(1, is_idempotent=False)
-ALL = Producer(-1, is_idempotent=True)
+ONE = ProducerGuarantees(1, is_idempotent=False)
+ALL = ProducerGuarantees(-1, is_idempotent=True)
 
 
 def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> Fault:
@@ -22,7 +22,7 @@ def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> Fault:
 class Case:
     """A load that began at noon, on a partition that broker 1 leads."""
 
-    def __init__(self, producer: Producer = ONE) -> None:
+    def __init__(self, producer: ProducerGuarantees = ONE) -> None:
         self.producer = producer
         self.journal = MadeUpJournal()
         self.verdict = Verdict()

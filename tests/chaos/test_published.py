@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.chaos import published
-from kcluster.chaos.published import Figures, Publication, PublishedLoad, Verdict, loads_of
+from kcluster.chaos.published import Figures, Publication, PublishedLoad, PublishedVerdict, loads_of
 
 FIGURES = Figures(1.0, 1_000, 0, 0, 3.5, 9.0, 12.0)
 
@@ -42,7 +42,7 @@ def test_a_load_is_found_while_it_runs_and_afterwards_with_its_verdict(
     assert (load.pid, load.command, load.phase) == (os.getpid(), "kcluster load", "running")
     assert load.figures == FIGURES
     assert load.verdict is None
-    verdict = Verdict("lost", 1_000, 132, 0, 0, 40.0)
+    verdict = PublishedVerdict("lost", 1_000, 132, 0, 0, 40.0)
     publication.conclude(verdict)
     [load] = loads_of("dev")
     assert (load.phase, load.verdict) == ("over", verdict)
@@ -76,7 +76,7 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
 def test_old_verdicts_are_removed(logs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     publication = Publication("dev", "a1", "", "load", lambda: ("ending", FIGURES))
     publication.start()
-    publication.conclude(Verdict("ok", 1, 0, 0, 0, None))
+    publication.conclude(PublishedVerdict("ok", 1, 0, 0, 0, None))
     assert [type(load) for load in loads_of("dev")] == [PublishedLoad]
     monkeypatch.setattr(published, "KEPT_MS", -1)
     monkeypatch.setattr(published, "SILENT_MS", -1)
@@ -87,6 +87,6 @@ def test_old_verdicts_are_removed(logs: Path, monkeypatch: pytest.MonkeyPatch) -
 def test_a_cluster_that_is_gone_has_no_loads(logs: Path) -> None:
     publication = Publication("gone", "a1", "", "load", lambda: ("running", FIGURES))
     publication.start()
-    publication.conclude(Verdict("ok", 1, 0, 0, 0, None))
+    publication.conclude(PublishedVerdict("ok", 1, 0, 0, 0, None))
     assert loads_of("gone") == []
     assert not logs.parent.with_name("gone").exists()

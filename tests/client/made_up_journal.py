@@ -6,7 +6,7 @@ import time
 
 from kcluster.core import traces as t
 from kcluster.model import COORDINATOR
-from kcluster.processes.chronicle import Chronicle, Fields
+from kcluster.processes.chronicle import EventRecorder, Fields
 from kcluster.wire.events import NO_BROKER, ClusterEvent
 
 NOON_MS = 12 * 3_600_000
@@ -24,7 +24,7 @@ class MadeUpJournal:
 
     def __init__(self, first_seq: int = 1) -> None:
         self.events: list[ClusterEvent] = []
-        self.chronicle = Chronicle(first_seq, self.events.extend)
+        self.chronicle = EventRecorder(first_seq, self.events.extend)
         self.incarnations: dict[int, int] = {}
 
     def by(self, at: float, process: int, *traces: t.Trace) -> None:

@@ -44,11 +44,11 @@ def test_the_password_and_the_authority_come_from_the_cluster(cluster: ClusterFi
 def test_a_certificate_of_the_user_is_shown(cluster: ClusterFile) -> None:
     cluster.security = Security(has_tls=True)
     with pytest.raises(UsageError, match="neither a password nor a certificate"):
-        local_user.local_login("dev", "a/b")
+        local_user.local_security("dev", "a/b")
     certificate = local_user.locate("dev") / "security" / "clients" / "a%2Fb.pem"
     certificate.parent.mkdir()
     certificate.touch()
-    _, security = local_user.local_login("dev", "a/b")
+    _, security = local_user.local_security("dev", "a/b")
     assert security.certificate == str(certificate)
     assert not security.signs_in
 

@@ -147,7 +147,11 @@ BUS: Final[list[bus.Message]] = [
 def bus_message() -> Seeds:
     for message in BUS:
         yield Writer().number(0).rest(bus.encode(bus.Envelope(1, 2, 3, 4, message)))
-    yield Writer().number(2).rest(msgspec.msgpack.encode(control.Asked(1, control.Kill([1, 2]))))
+    yield (
+        Writer()
+        .number(2)
+        .rest(msgspec.msgpack.encode(control.NumberedRequest(1, control.Kill([1, 2]))))
+    )
     yield Writer().number(3).rest(r.encode_all(METADATA))
     for record in METADATA:
         yield Writer().number(3).rest(r.encode_all([METADATA[4], record]))

@@ -190,10 +190,12 @@ def bus_message(data: bytes) -> None:
             bus.accepts(envelope, 1, 1, {1: 1})
         case 2:
             try:
-                asked = msgspec.msgpack.decode(frame, type=control.Asked)
+                asked = msgspec.msgpack.decode(frame, type=control.NumberedRequest)
             except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
                 return
-            assert msgspec.msgpack.decode(msgspec.msgpack.encode(asked), type=control.Asked)
+            assert msgspec.msgpack.decode(
+                msgspec.msgpack.encode(asked), type=control.NumberedRequest
+            )
         case 3:
             try:
                 told = metadata_records.decode_all(frame)

@@ -13,7 +13,7 @@ from kcluster.learn.commands import HOLD, KILL
 from kcluster.learn.conditions import KINDS
 from kcluster.learn.figures import OF_COMMAND, OF_GROUP, OF_PARTITION
 from kcluster.learn.files import SHIPPED, read, read_all, shipped
-from kcluster.learn.lesson import Lesson, Read, Step
+from kcluster.learn.lesson import CheckedLesson, Lesson, Step
 from tests.cli.test_help import parse
 from tests.pages import DOCS, blocks
 
@@ -130,7 +130,7 @@ def test_translations_have_the_same_lessons() -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_the_commands_of_a_lesson_are_valid(read: Read) -> None:
+def test_the_commands_of_a_lesson_are_valid(read: CheckedLesson) -> None:
     for command in (
         *read.lesson.prepare,
         *(each for s in read.lesson.steps for each in s.commands),
@@ -142,7 +142,7 @@ def test_the_commands_of_a_lesson_are_valid(read: Read) -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_a_lesson_names_all_topics_that_it_creates(read: Read) -> None:
+def test_a_lesson_names_all_topics_that_it_creates(read: CheckedLesson) -> None:
     commands = (*read.lesson.prepare, *(each for s in read.lesson.steps for each in s.commands))
     made = {
         word
@@ -153,7 +153,7 @@ def test_a_lesson_names_all_topics_that_it_creates(read: Read) -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_a_lesson_is_short(read: Read) -> None:
+def test_a_lesson_is_short(read: CheckedLesson) -> None:
     """It has to fit on a terminal of 80x24."""
     lesson = read.lesson
     assert len(lesson.title) <= 30

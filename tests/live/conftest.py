@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.observe.composing import ask_snapshot
+from kcluster.observe.composing import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.launch import MODULE, Launch
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -97,7 +97,7 @@ class LiveCluster:
     # --- looking --------------------------------------------------------------------------
 
     def status(self) -> ClusterSnapshot:
-        return ask_snapshot(self.control, self.servers)
+        return request_snapshot(self.control, self.servers)
 
     @property
     def directory(self) -> Path:

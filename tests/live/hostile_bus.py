@@ -121,7 +121,7 @@ def throw_at_inbox(endpoint: str, target: int, incarnation: int) -> int:
 def throw_at_control(endpoint: str) -> int:
     """At the supervisor's commands: bytes that are none."""
     source = random.Random(SEED)
-    sound = msgspec.msgpack.encode(c.Asked(1, c.Describe()))
+    sound = msgspec.msgpack.encode(c.NumberedRequest(1, c.Describe()))
     thrown = [[b""], [sound[:-1]], [b"\x92" * 100_000], [bytes(2 << 20)], [b""] * 10_000]
     thrown += [[source.randbytes(source.randrange(1, 200))] for _ in range(200)]
     thrown += [[sound.replace(b"Describe", b"Destroyy")]]

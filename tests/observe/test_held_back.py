@@ -7,7 +7,7 @@ import time
 import msgspec
 
 from kcluster.core.metadata import records
-from kcluster.observe.composing import BrokerReport, compose
+from kcluster.observe.composing import BrokerReport, build_snapshot
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -34,7 +34,7 @@ def snapshot(
         )
         replicas["orders", index] = state
     reports = {1: BrokerReport(replicas), 2: BrokerReport({}, transactions=list(transactions))}
-    return compose(described(1, 2), image, reports)
+    return build_snapshot(described(1, 2), image, reports)
 
 
 def test_a_transaction_is_named_once_for_all_of_its_partitions() -> None:

@@ -7,7 +7,7 @@ import pytest
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.model import COORDINATOR
-from kcluster.observe.composing import BrokerReport, compose
+from kcluster.observe.composing import BrokerReport, build_snapshot
 from kcluster.observe.shortages import shortage_texts
 from kcluster.wire import control as c
 from kcluster.wire.bus import ProcessState
@@ -52,9 +52,9 @@ def test_a_cluster_with_a_shortage_or_a_silent_broker_is_not_ok() -> None:
     short = BrokerReport(
         {}, counters=Counters(Traffic(), shortages=[Shortage("descriptors", 200, 200)])
     )
-    healthy = compose(described(1, 2), image_of(1, 2), {1: fine, 2: fine})
+    healthy = build_snapshot(described(1, 2), image_of(1, 2), {1: fine, 2: fine})
     assert (healthy.health, healthy.problems) == ("ok", [])
-    found = compose(described(1, 2, 3), image_of(1, 2, 3), {1: fine, 2: short})
+    found = build_snapshot(described(1, 2, 3), image_of(1, 2, 3), {1: fine, 2: short})
     assert found.health == "degraded"
     [silent, exhausted] = found.problems
     assert silent.startswith("broker 3 runs but does not answer")

@@ -10,7 +10,7 @@ import pytest
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated, TopicDeleted
 from kcluster.errors import UsageError
-from kcluster.observe.composing import BrokerReport, Partitions, _replica, compose
+from kcluster.observe.composing import BrokerReport, Partitions, _replica, build_snapshot
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.wire import bus
@@ -121,5 +121,5 @@ def test_a_cluster_started_by_an_older_version_is_refused_with_a_way_out() -> No
     state = bus.ProcessState(0, 1, "ipc:///sockets/0-1", 100, "running")
     description = c.Description("dev", "/data", 1, "up", "no", {}, [c.ProcessInfo(state)])
     with pytest.raises(UsageError, match="older version") as refused:
-        compose(description, None, {})
+        build_snapshot(description, None, {})
     assert refused.value.hint == "kcluster down -c dev && kcluster up -c dev"

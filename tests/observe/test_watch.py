@@ -36,7 +36,7 @@ class Supervisor:
 
     def _receive(self) -> c.Command:
         self._watcher, request = self._socket.recv_multipart()
-        return msgspec.msgpack.decode(request, type=c.Asked).command
+        return msgspec.msgpack.decode(request, type=c.NumberedRequest).command
 
     def tell(self, state: str) -> None:
         """Send the state of broker 1."""
@@ -45,7 +45,7 @@ class Supervisor:
             c.ProcessInfo(bus.ProcessState(1, 1, "", 101, state)),
         ]
         description = c.Description("dev", "/dev", 1, "up", "no", {}, processes)
-        answer = msgspec.msgpack.encode(c.Answered(2, description))
+        answer = msgspec.msgpack.encode(c.NumberedResponse(2, description))
         self._socket.send_multipart([self._watcher, answer])
 
     def close(self) -> None:

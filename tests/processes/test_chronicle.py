@@ -1,4 +1,4 @@
-"""`Chronicle` turns traces, and what the supervisor does, into events."""
+"""`EventRecorder` turns traces, and what the supervisor does, into events."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ import pytest
 
 from kcluster.core import traces as t
 from kcluster.model import COORDINATOR
-from kcluster.processes.chronicle import Chronicle, describe
+from kcluster.processes.chronicle import EventRecorder, describe
 from kcluster.wire.events import TYPES, ClusterEvent
 
 
-def make_chronicle() -> tuple[Chronicle, list[ClusterEvent]]:
+def make_chronicle() -> tuple[EventRecorder, list[ClusterEvent]]:
     kept: list[ClusterEvent] = []
-    return Chronicle(7, kept.extend), kept
+    return EventRecorder(7, kept.extend), kept
 
 
 def test_an_isr_change_gives_one_event_that_comes_from_the_controller() -> None:

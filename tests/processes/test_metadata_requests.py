@@ -47,7 +47,7 @@ def test_the_supervisor_waits_until_each_partition_has_a_leader() -> None:
 
 
 def test_a_lost_request_is_sent_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(metadata_requests, "ASK_AGAIN_MS", 10)
+    monkeypatch.setattr(metadata_requests, "RETRY_MS", 10)
 
     async def story() -> None:
         metadata, asked = await asking(None, with_leader(1))

@@ -89,7 +89,7 @@ def test_a_wrong_url_is_refused_without_its_password(url: str) -> None:
 def test_a_wrong_answer_is_an_error_that_names_the_cause(
     answer: bytes, why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "ANSWER_BYTES_MAX", 1000)
+    monkeypatch.setattr(module, "RESPONSE_BYTES_MAX", 1000)
     with answering(answer) as client, pytest.raises(UsageError, match=why) as raised:
         client.timeout_s, client.patience_s = 30 if answer else 0.05, 0
         client.subjects()

@@ -57,8 +57,8 @@ def test_the_coordinator_of_an_older_release_is_not_taken_for_a_broker(tmp_path:
 
         def answer() -> None:
             identity, request = supervisor.recv_multipart()
-            number = msgspec.msgpack.decode(request, type=control.Asked).number
-            answered = control.Answered(number, description)
+            number = msgspec.msgpack.decode(request, type=control.NumberedRequest).number
+            answered = control.NumberedResponse(number, description)
             supervisor.send_multipart([identity, msgspec.msgpack.encode(answered)])
 
         thread = threading.Thread(target=answer)

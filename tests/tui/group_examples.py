@@ -11,7 +11,7 @@ from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.model import TopicPartition
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.tui.group_watch import Found, GroupWatch
+from kcluster.tui.group_watch import FetchedGroups, GroupWatch
 from tests.tui import examples
 
 SECONDS = 120
@@ -105,7 +105,7 @@ def watched(
                 for tp in own[reading.group.group]
             }
         watch.take(
-            Found(second * 1000, listed, committed, [each.group for each in readings]),
+            FetchedGroups(second * 1000, listed, committed, [each.group for each in readings]),
             snapshot(
                 {tp: START + rate * second for tp, rate in rates.items()},
                 offline=offline, held_back=held_back,

@@ -16,7 +16,7 @@ from kcluster.tui.app import Top
 from kcluster.tui.dialog import Form, Menu
 from kcluster.tui.frame import BROKERS_LINE
 from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_watch import Found, GroupWatch
+from kcluster.tui.group_watch import FetchedGroups, GroupWatch
 from kcluster.tui.lines import plain, width_of
 from kcluster.tui.page import Page
 from kcluster.tui.pages.group import OneGroup
@@ -72,7 +72,7 @@ def test_the_page_of_a_share_group_shows_who_holds_which_records() -> None:
     jobs = group_examples.group("jobs", members, type="share")
     watch = group_examples.watched(group_examples.Reading(jobs), seconds=1)
     ranges = HELD, ShareRange(8, 40, "acknowledged", 1), ShareRange(41, 49, "available", 1)
-    found = Found(
+    found = FetchedGroups(
         2_000, None, {"jobs": {orders[0]: 7}}, [jobs], {"jobs": {orders[0]: 10}},
         {"jobs": {orders[0]: state(*ranges)}},
     )  # fmt: skip
@@ -125,7 +125,9 @@ def test_a_rebalance_does_not_count_as_time_in_which_members_read_nothing() -> N
     for second in range(8):  # The rebalance takes 3 s, and the first commit comes 5 s after it.
         state = "PreparingRebalance" if second < 3 else "Stable"
         group = group_examples.group("g", [group_examples.member(1, own)], state)
-        found = Found(121_000 + second * 1000, None, {"g": {tp: group_examples.START}}, [group])
+        found = FetchedGroups(
+            121_000 + second * 1000, None, {"g": {tp: group_examples.START}}, [group]
+        )
         watch.take(found, group_examples.snapshot({tp: 2 * group_examples.START}))
     assert rows_of(watch, "g")[0][-1] == "-"
 
@@ -135,7 +137,7 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
     watch = group_examples.watched(group_examples.Reading(group_examples.group("g", []), own=own))
     at = group_examples.START
     watch.take(
-        Found(121_000, None, {"g": {tp: at}}, []),
+        FetchedGroups(121_000, None, {"g": {tp: at}}, []),
         group_examples.snapshot({tp: at + 100}, start=at + 60),
     )
     assert watch.groups["g"].course.lag == 40
@@ -165,7 +167,7 @@ def test_long_names_of_groups_and_their_partitions_are_cut_only_without_room(wid
 def test_a_screen_without_groups_says_how_to_create_one() -> None:
     assert "asking the brokers" in shown((80, 24), [], GroupWatch())
     empty = GroupWatch()
-    empty.take(Found(0, [], {}, []), None)
+    empty.take(FetchedGroups(0, [], {}, []), None)
     assert "kcluster consume TOPIC -g GROUP" in shown((100, 30), [], empty)
 
 

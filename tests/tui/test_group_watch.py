@@ -11,7 +11,7 @@ from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing
 from kcluster.tui import group_watch
 from kcluster.tui.group_course import Course
-from kcluster.tui.group_watch import Found, GroupFeed
+from kcluster.tui.group_watch import FetchedGroups, GroupFeed
 from kcluster.tui.view import View
 from tests.tui import group_examples
 
@@ -81,6 +81,6 @@ def test_groups_are_sorted_once_for_each_answer(monkeypatch: pytest.MonkeyPatch)
     for _ in range(3):
         watch.worst_first()
     assert len(judged) == len(watch.groups)
-    watch.take(Found(0, None, {}, []), None)
+    watch.take(FetchedGroups(0, None, {}, []), None)
     watch.worst_first()
     assert len(judged) == 2 * len(watch.groups)

@@ -14,7 +14,7 @@ from kcluster.learn import progress
 from kcluster.learn.conditions import Printed
 from kcluster.learn.course import Course
 from kcluster.learn.files import ENGLISH, SHIPPED, read_all
-from kcluster.learn.lesson import Read
+from kcluster.learn.lesson import CheckedLesson
 from kcluster.learn.progress import Progress
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.observe.watch import Update
@@ -273,7 +273,7 @@ def test_enter_does_not_skip_a_step_that_is_not_done() -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: Read) -> None:
+def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: CheckedLesson) -> None:
     """With the longest text of a step above the next task."""
     width = SMALL[0] - 2
     made = Course(LESSONS, Progress())

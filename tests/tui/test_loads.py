@@ -6,20 +6,20 @@ import asyncio
 
 import pytest
 
-from kcluster.chaos.published import Figures, Finding, PublishedLoad, Verdict
+from kcluster.chaos.published import Figures, Finding, PublishedLoad, PublishedVerdict
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.load_figures import LoadState, OtherLoads
 from tests.tui import examples
 from tests.tui.picturing import picture, text_of
 
-LOST = Verdict(
+LOST = PublishedVerdict(
     "lost", 3_507, 247, 0, 0, 1_565.0,
     [Finding("acks-0, offsets 2261 to 2507 lost", ["broker 3 was elected", "SIGKILL by command"])],
 )  # fmt: skip
 
 
 def published(
-    run: str, pid: int, acknowledged: int, seconds: float, verdict: Verdict | None = None
+    run: str, pid: int, acknowledged: int, seconds: float, verdict: PublishedVerdict | None = None
 ) -> PublishedLoad:
     figures = Figures(seconds, acknowledged, 0, 0, 6.0, 9.0, 12.0)
     phase = "running" if verdict is None else "over"
@@ -47,7 +47,7 @@ def test_a_load_of_another_terminal_is_shown_with_its_rate_and_its_verdict(
 @pytest.mark.parametrize(("count", "text"), [(0, "no fault struck"), (2, "2 faults struck")])
 def test_a_verdict_begins_with_the_number_of_faults(count: int, text: str) -> None:
     view = examples.view_after_a_kill()
-    view.load.update(Verdict("ok", 100, 0, 0, 0, 5.0, [], count))
+    view.load.update(PublishedVerdict("ok", 100, 0, 0, 0, 5.0, [], count))
     assert f"{text}  OK  lost 0" in picture(view, (120, 40))
 
 

@@ -9,7 +9,7 @@ from kcluster.observe.causes import Change, History
 from kcluster.observe.watch import Update
 from kcluster.tui.lines import Line
 from kcluster.tui.log_history import Cut, LogHistory
-from kcluster.tui.partition_files import Found, PartitionFiles
+from kcluster.tui.partition_files import PartitionData, PartitionFiles
 from kcluster.tui.view import View
 from tests.tui import examples, logs
 from tests.tui.examples import NOON_MS
@@ -34,7 +34,7 @@ FILES: list[Line] = [(("             BASE OFFSET     RECORDS     LOG", "dim"),)]
 @pytest.fixture
 def view(monkeypatch: pytest.MonkeyPatch) -> View:
     """Broker 2 was killed while the others were paused, and has returned."""
-    found = Found(HISTORY, LogHistory(cuts={2: Cut(984, 1_116)}), files={1: FILES})
+    found = PartitionData(HISTORY, LogHistory(cuts={2: Cut(984, 1_116)}), files={1: FILES})
     monkeypatch.setattr(PartitionFiles, "find", lambda *_: found)
     monkeypatch.setattr("kcluster.observe.local_time.today", lambda: (2023, 11, 15))
     view = View("dev")

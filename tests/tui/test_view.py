@@ -289,7 +289,7 @@ def test_a_load_that_is_ending_does_not_count_as_running_again() -> None:
 def test_the_figures_have_the_fields_that_the_load_writes() -> None:
     for own, theirs in (
         (Figures, report.Figures),
-        (published.Verdict, report.Report),
+        (published.PublishedVerdict, report.Report),
         (published.Finding, report.Finding),
     ):
         written = {field.name: field.type for field in msgspec.structs.fields(theirs)}

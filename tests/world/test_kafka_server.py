@@ -496,7 +496,7 @@ def signing_in(event: Any, turn: Turn) -> None:
 
 def test_only_clients_that_have_signed_in_may_send_large_requests(harness: Any) -> None:
     """CVE-2022-34917: Kafka allocated what a client announced before it had signed in."""
-    server = harness.serve(has_sign_in=True)
+    server = harness.serve(has_authentication=True)
     harness.core.on_event = signing_in
     causes: list[str] = []
     server.failed = lambda origin, cause: causes.append(cause)
@@ -519,7 +519,7 @@ def test_a_client_that_does_not_sign_in_makes_room_for_a_new_one(
     harness: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kafka_server, "LIMITS", type(kafka_server.LIMITS)(silent_ms=0))
-    harness.serve(has_sign_in=True, connections_max=lambda: 2)
+    harness.serve(has_authentication=True, connections_max=lambda: 2)
     harness.core.on_event = signing_in
     client, stranger = harness.connect(), harness.connect()
     for each, request in ((client, frame(b"me")), (stranger, frame(b"no"))):

@@ -290,7 +290,7 @@ class BrokerCore:
         if route is not None:
             route(event, turn)
 
-    def require_sign_in(
+    def require_authentication(
         self,
         random: Random,
         work: Callable[[Any], None],

@@ -14,7 +14,7 @@ from kcluster.tui import group_actions, group_rows, keys
 from kcluster.tui.group_members import StartedMembers
 from kcluster.tui.group_rebalances import event_rows, group_journal, history_rows
 from kcluster.tui.group_rows import GroupRow
-from kcluster.tui.group_watch import Found, GroupFeed, GroupWatch, WatchedGroup
+from kcluster.tui.group_watch import FetchedGroups, GroupFeed, GroupWatch, WatchedGroup
 from kcluster.tui.group_why import name
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import Line, box, clean
@@ -116,12 +116,12 @@ class GroupPage(ListPage[R]):
         """The group to which the keys apply."""
         raise NotImplementedError
 
-    def fetch(self) -> Found:
+    def fetch(self) -> FetchedGroups:
         found = self._feed.fetch(self._described)
         self.every_s = self._feed.every_s
         return found
 
-    def fetched(self, found: Found) -> None:
+    def fetched(self, found: FetchedGroups) -> None:
         if not self.view.is_frozen:
             self.watch.take(found, self.view.snapshot)
 
@@ -168,7 +168,7 @@ class OneGroup(GroupPage[GroupRow]):
 
     # --- data -----------------------------------------------------------------------------
 
-    def fetch(self) -> Found:
+    def fetch(self) -> FetchedGroups:
         self._rebalances.fetch()
         return super().fetch()
 

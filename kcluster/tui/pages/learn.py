@@ -18,7 +18,7 @@ from kcluster.learn.commands import Commands
 from kcluster.learn.conditions import Did, Printed
 from kcluster.learn.course import Course, Noticed, OpenLesson
 from kcluster.learn.files import read_all, shipped
-from kcluster.learn.lesson import Read
+from kcluster.learn.lesson import CheckedLesson
 from kcluster.observe.watch import Update
 from kcluster.tui.dialog import confirm
 from kcluster.tui.event_panel import command, event_panel
@@ -71,7 +71,7 @@ LESSON_KEYS: Final = (
 )
 
 
-class Learn(ListPage[Read]):
+class Learn(ListPage[CheckedLesson]):
     name = "Learn"
     keys = (DIGITS, *LESSON_KEYS)
     hint = "number or ↑ ↓   enter: begin"
@@ -136,16 +136,16 @@ class Learn(ListPage[Read]):
         is_all = count == len(self.course.lessons) <= self.room
         return f"{done} of {count} done" if is_all else f"{super()._shown(count)}, {done} done"
 
-    def rows(self) -> Sequence[Read]:
+    def rows(self) -> Sequence[CheckedLesson]:
         return self.course.lessons
 
-    def key_of(self, row: Read) -> str:
+    def key_of(self, row: CheckedLesson) -> str:
         return row.name
 
-    def text_of(self, row: Read) -> str:
+    def text_of(self, row: CheckedLesson) -> str:
         return row.lesson.title
 
-    def line(self, row: Read, width: int) -> Line:
+    def line(self, row: CheckedLesson, width: int) -> Line:
         is_done = row.name in self.course.progress.done
         number = self.course.lessons.index(row) + 1
         line = Row().add(f"{DONE if is_done else '':<2}", "good").add(f"{number:>2}  ", "dim")

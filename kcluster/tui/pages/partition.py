@@ -18,7 +18,7 @@ from kcluster.tui.event_panel import STYLES
 from kcluster.tui.keys import Key
 from kcluster.tui.lines import EMPTY, Line, clean, labelled
 from kcluster.tui.page import Host, Page
-from kcluster.tui.partition_files import Found, PartitionFiles
+from kcluster.tui.partition_files import PartitionData, PartitionFiles
 from kcluster.tui.partition_picture import ROLES, partition_picture, unequal_records
 from kcluster.tui.partition_why import change_rows, leader_text, wrapped
 from kcluster.tui.scroll_page import ScrollPage
@@ -42,7 +42,7 @@ class Partition(ScrollPage):
         self._records = records
         self._tp = TopicPartition(topic, partition)
         self._files = PartitionFiles(self._tp)
-        self._found = Found()
+        self._found = PartitionData()
         self._scales: deque[tuple[int, int]] = deque()
         """(time, number of records that the picture has to show), the numbers falling."""
         self._changes: tuple[History | None, int, list[Line]] | None = None
@@ -64,13 +64,13 @@ class Partition(ScrollPage):
         found = self.view.snapshot.partitions if self.view.snapshot is not None else []
         return [self._tp, *((p.topic, p.partition) for p in found if p.topic == self._tp.topic)]
 
-    def fetch(self) -> Found:
+    def fetch(self) -> PartitionData:
         snapshot, partition = self.view.snapshot, self.partition()
         if snapshot is None or partition is None:
-            return Found()
+            return PartitionData()
         return self._files.find(snapshot, partition, list(self.view.recent_events))
 
-    def fetched(self, found: Found) -> None:
+    def fetched(self, found: PartitionData) -> None:
         if not self.view.is_frozen or self._found.history is None:
             self._found = found
 

@@ -59,7 +59,7 @@ def stage_of(*mechanisms: str, secret: str = "secret", **settings: str) -> Guard
     stage = GuardedStage(**settings)
     for member in stage.members.values():
         member.core.state.security = Security(mechanisms=mechanisms or (SHA_256, SHA_512))
-        member.core.require_sign_in(Random(1), stage.slow_work.append, lambda: KEYS, secret)
+        member.core.require_authentication(Random(1), stage.slow_work.append, lambda: KEYS, secret)
     stage.create([1])
     stage.dictate(*USERS)
     return stage
