@@ -135,7 +135,7 @@ class Load:
         for reader in self._readers[: self.workload.partitions]:
             reader.is_ready.wait(READY_S)
         make = TransactionWriter if plan.has_transactions else Writer
-        settings = ProducerSettings(acks=plan.acks, is_idempotent=plan.is_idempotent)
+        settings = ProducerSettings(acks=plan.acks, enable_idempotence=plan.is_idempotent)
         self._writers = [
             make(
                 number,

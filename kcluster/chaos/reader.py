@@ -20,7 +20,7 @@ from kcluster.chaos.writer import AGAIN_S, BROKEN
 from kcluster.check.groups import GroupHistory
 from kcluster.client.connect import Target
 from kcluster.client.consumer import Consumer
-from kcluster.client_core.consumer import Consumed, ConsumerSettings, From, Place
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.group_consumer import Assigned
 from kcluster.model import TopicPartition
 
@@ -126,7 +126,7 @@ class Reader(ClientThread):
             self._seen[partition].reach(offset)
         self._meter.reach(positions, time.monotonic_ns())
 
-    def _take(self, taken: list[Consumed]) -> None:
+    def _take(self, taken: list[ConsumerRecord]) -> None:
         token = self._workload.token
         for consumed in taken:
             if consumed.tp.partition < len(self._seen):

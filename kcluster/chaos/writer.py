@@ -107,7 +107,7 @@ class WriterThread(ClientThread):
         return self._stops.is_set() or self.is_full
 
     def _client(self) -> Producer:
-        return Producer(self._target.reach(), self._settings, creates_topics=False)
+        return Producer(self._target.reach(), self._settings, allow_auto_create_topics=False)
 
     def _broke(self, problem: Exception) -> None:
         self.breaks += 1

@@ -17,7 +17,7 @@ from kcluster.client.generated.admin import AdminMethods
 from kcluster.client.interrupts import public
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, OPERATION_MS, Operation
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.exchange import Timeouts
 from kcluster.wire.message import Message
 
 GROUPS_MS: Final = 10_000
@@ -27,7 +27,7 @@ QUOTA_MS: Final = 600_000
 """How long an operation of a command may wait for a quota (KIP-599). A quota of 1 partition in a
 second asks for about this time after a topic with 600 partitions."""
 
-FOR_COMMANDS: Final = Patience(quota_ms=QUOTA_MS)
+FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
 
 T = TypeVar("T")
 
@@ -69,7 +69,7 @@ class _ReadOnlyAdmin(Admin):
 
 
 def admin_for(
-    to: Target, timeout_ms: int = OPERATION_MS, patience: Patience = FOR_COMMANDS
+    to: Target, timeout_ms: int = OPERATION_MS, patience: Timeouts = FOR_COMMANDS
 ) -> Admin:
     """Connect to the cluster of a `Target`. The caller closes the client."""
     return (_ReadOnlyAdmin if to.is_read_only else Admin)(
@@ -78,5 +78,5 @@ def admin_for(
         user=to.user,
         security=to.security,
         timeout_ms=timeout_ms,
-        patience=patience,
+        timeouts=patience,
     )

@@ -6,7 +6,7 @@ An operation is a generator (see `operations.py`, `group_operations.py` and
 `transaction_operations.py`). It yields requests (`Ask`) and pauses (`Pause`), and returns its
 result. It repeats requests that fail for a reason that may be temporary, until the operation's
 deadline ends it with REQUEST_TIMED_OUT. Pauses for a quota put off the deadline, by at most
-`Patience.quota_ms` in all.
+`Timeouts.quota_ms` in all.
 
 An operation can also start others (`Start`) and wait for a `Future`; `side_by_side.py` builds on
 these two steps.
@@ -54,7 +54,7 @@ class Ask:
     version: int | None = None
     """The highest version to use; None for the highest that the client supports."""
     timeout_ms: int | None = None
-    """How long to wait for the response; None for `Patience.request_ms`."""
+    """How long to wait for the response; None for `Timeouts.request_ms`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Pause:
     """A pause before an operation repeats a request."""
 
     ms: int | None = None
-    """None for `Patience.backoff_ms`."""
+    """None for `Timeouts.backoff_ms`."""
     why: str = ""
     """What the operation waits for, as a sentence."""
     is_for_quota: bool = False

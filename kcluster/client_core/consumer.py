@@ -40,7 +40,7 @@ from kcluster.client_core.fetch_requests import (
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
 from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
-from kcluster.client_core.places import Consumed, From, Place, Progress
+from kcluster.client_core.places import ConsumerRecord, From, Place, Progress
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.model import NO_LEADER, TopicPartition
@@ -48,7 +48,7 @@ from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
 from kcluster.wire.records import Record
 
-__all__ = ["Consumed", "ConsumerCore", "ConsumerSettings", "From", "Place"]
+__all__ = ["ConsumerCore", "ConsumerRecord", "ConsumerSettings", "From", "Place"]
 
 REST_MS: Final = 100
 """The longest pause between Fetch requests that do not wait at the broker and find no records."""
@@ -193,7 +193,7 @@ class ConsumerCore:
     def paused(self) -> set[TopicPartition]:
         return {tp for tp, state in self._partitions.items() if state.is_paused}
 
-    def take(self, limit: int | None = None) -> list[Consumed]:
+    def take(self, limit: int | None = None) -> list[ConsumerRecord]:
         """Return fetched records, at most `limit`, in order within each partition."""
         buffer = self.buffer
         taken = buffer.take(limit)
@@ -208,7 +208,7 @@ class ConsumerCore:
             buffer.has_made_room, self._pump_at_ms = False, 0
         return taken
 
-    def give_back(self, taken: list[Consumed]) -> dict[TopicPartition, int]:
+    def give_back(self, taken: list[ConsumerRecord]) -> dict[TopicPartition, int]:
         """Undo the last `take` for these records from its end, except in partitions that were
         removed or moved since. Returns the next offset of each other partition."""
         records: dict[TopicPartition, list[Record]] = {}

@@ -8,7 +8,7 @@ longer the leader (KIP-951). The one with the higher leader epoch counts. When a
 connections stay open. So Metadata is also requested while a leader does not answer, and the request
 counts as lost as soon as other brokers lead.
 
-Metadata is requested after errors, and otherwise every `Patience.metadata_ms`, so that the client
+Metadata is requested after errors, and otherwise every `Timeouts.metadata_ms`, so that the client
 learns of new partitions. When a broker does not answer, the client also asks those that it was
 created with, because all brokers may have moved to other addresses (KIP-899).
 """
@@ -23,6 +23,7 @@ from kcluster.client_core.pending_requests import (
     Patience,
     Pending,
     PendingRequests,
+    Timeouts,
     broker_of_connection,
     second_connection,
 )
@@ -38,6 +39,7 @@ __all__ = [
     "Outgoing",
     "Patience",
     "Pending",
+    "Timeouts",
     "broker_of_connection",
     "second_connection",
 ]
@@ -77,7 +79,7 @@ class Exchange(PendingRequests):
     def __init__(
         self,
         brokers: list[int],
-        patience: Patience | None = None,
+        patience: Timeouts | None = None,
         *,
         creates_topics: bool = False,
     ) -> None:
@@ -141,7 +143,7 @@ class Exchange(PendingRequests):
 
         A broker that hangs keeps its connections, so only the timeout would end its silence. That
         is why the next broker is asked, too, when there is no response after
-        `Patience.another_ms`. The first response counts.
+        `Timeouts.another_ms`. The first response counts.
 
         `done(response or None, now_ms)` is called once. When the first broker cannot be reached, it
         is called with None at once, so that the sender can pause before it tries again. `brokers`:
@@ -249,7 +251,7 @@ class Exchange(PendingRequests):
         self.topics.pop(topic, None)
 
     def is_missing(self, view: TopicView, now_ms: int) -> bool:
-        """Whether this topic has not existed for `Patience.topic_ms`."""
+        """Whether this topic has not existed for `Timeouts.topic_ms`."""
         since_ms = view.missing_since_ms
         return since_ms is not None and now_ms - since_ms >= self.patience.topic_ms
 

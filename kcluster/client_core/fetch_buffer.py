@@ -14,7 +14,7 @@ from collections import OrderedDict
 from kcluster.client_core.assigned_partition import AssignedPartition
 from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.fetched_batch import FetchedBatch
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.places import ConsumerRecord
 from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record
@@ -96,10 +96,10 @@ class FetchBuffer:
             state.buffered = 0
             self.update(state)
 
-    def take(self, limit: int | None) -> list[Consumed]:
+    def take(self, limit: int | None) -> list[ConsumerRecord]:
         """Return records in order within each partition: at most `limit`, and no further batch
         once half of `buffer_bytes` has been decoded."""
-        taken: list[Consumed] = []
+        taken: list[ConsumerRecord] = []
         self.last_taken = {}
         ready, was_full, decoded_bytes = self._ready, self.is_full, 0
         while ready and (limit is None or len(taken) < limit) and decoded_bytes < self._half_bytes:
@@ -108,7 +108,7 @@ class FetchBuffer:
             left, buffered = batch.left, state.buffered
             self.size_bytes -= batch.decoded_bytes
             if records := batch.take(None if limit is None else limit - len(taken)):
-                taken += [Consumed(tp, record) for record in records]
+                taken += [ConsumerRecord(tp, record) for record in records]
                 self.last_taken[tp] = records[-1].offset
             self.size_bytes += batch.decoded_bytes
             decoded_bytes += batch.decoded_bytes

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.client_core.admin import ANY, AdminCore, Ask, Future, Operation, Pause, Stopped
-from kcluster.client_core.exchange import Exchange, Patience, second_connection
+from kcluster.client_core.exchange import Exchange, Timeouts, second_connection
 from kcluster.client_core.fetch_requests import FETCH_VERSION
 from kcluster.client_core.partition_apis import FETCHES, PRODUCE, PartitionApi
 from kcluster.errors import DENIALS, RETRIABLE, ErrorCode, error_name
@@ -20,7 +20,7 @@ from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.produce import PartitionProduceResponse
 from kcluster.wire.records import LENGTH_OVERHEAD
 
-PATIENCE: Final = Patience(request_ms=30_000, topic_ms=5_000, metadata_ms=5_000)
+PATIENCE: Final = Timeouts(request_ms=30_000, topic_ms=5_000, metadata_ms=5_000)
 GIVE_UP_MS: Final = 120_000
 RETRY_MS: Final = 100
 IN_FLIGHT_MAX: Final = 2

@@ -14,7 +14,7 @@ from kcluster.client.admin import QUOTA_MS, Admin
 from kcluster.client.connect import Where, over_bus
 from kcluster.client.producer import Producer
 from kcluster.client.security import ClientSecurity
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.supervisor_client.control import ControlClient
@@ -23,7 +23,7 @@ REQUEST_MS: Final = 2000
 """The request timeout of the Kafka clients. It is short, because a test may pause the broker that
 they wait for."""
 
-PATIENCE: Final = Patience(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
+PATIENCE: Final = Timeouts(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
 
 
 class Connections(ProcessConnections):
@@ -46,7 +46,7 @@ class Connections(ProcessConnections):
 
     @cached_property
     def admin(self) -> Admin:
-        return Admin(self._where(), security=self._security, patience=PATIENCE)
+        return Admin(self._where(), security=self._security, timeouts=PATIENCE)
 
     @cached_property
     def producer(self) -> Producer:
@@ -55,8 +55,8 @@ class Connections(ProcessConnections):
             self._where(),
             settings,
             security=self._security,
-            patience=PATIENCE,
-            creates_topics=False,
+            timeouts=PATIENCE,
+            allow_auto_create_topics=False,
         )
 
     def _where(self) -> Where:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from kcluster import clock
-from kcluster.client_core.places import Consumed, From, Place
+from kcluster.client_core.places import ConsumerRecord, From, Place
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import find_partition
 from kcluster.forks import OfOneProcess
@@ -68,14 +68,14 @@ class Topic(OfOneProcess):
         )
         return producer.wait(delivery, timeout)
 
-    def records(self, count: int | None = None, timeout: float = 10.0) -> list[Consumed]:
+    def records(self, count: int | None = None, timeout: float = 10.0) -> list[ConsumerRecord]:
         """All records of the topic, in the order of their timestamps.
 
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
         after `timeout` seconds. Without it, the result has what consumers can read now."""
         deadline = clock.monotonic() + timeout
-        records: list[Consumed] = []
-        with self._cluster.consumer(patience=PATIENCE) as consumer:
+        records: list[ConsumerRecord] = []
+        with self._cluster.consumer(timeouts=PATIENCE) as consumer:
             consumer.assign(self.name, None, From(Place.START))
             while not consumer.is_at_end or len(records) < (count or 0):
                 records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
@@ -83,7 +83,9 @@ class Topic(OfOneProcess):
                     raise self._too_few(records, count, timeout)
         return sorted(records, key=lambda record: (record.timestamp, record.tp, record.offset))
 
-    def _too_few(self, records: list[Consumed], count: int | None, timeout: float) -> Exception:
+    def _too_few(
+        self, records: list[ConsumerRecord], count: int | None, timeout: float
+    ) -> Exception:
         what = f"topic {self.name} has {counted(len(records), 'record')}, not {count}"
         if len(records) >= (count or 0):
             what = f"topic {self.name} was not read to its end"

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.places import ConsumerRecord
 
 _CONTROLS: Final = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 """The control characters except tab and newline, and the marks that reorder a line."""
@@ -46,7 +46,7 @@ def header_list(headers: Sequence[tuple[str, bytes | None]]) -> list[dict[str, s
     return [{"name": name, **content_field("value", value)} for name, value in headers]
 
 
-def json_line(consumed: Consumed, decoded: Mapping[str, bytes] | None = None) -> bytes:
+def json_line(consumed: ConsumerRecord, decoded: Mapping[str, bytes] | None = None) -> bytes:
     """A record as a line of JSON, as `kcluster consume -o jsonl` prints it. `decoded` has the JSON
     of "key" and "value", if they have a schema."""
     record = consumed.record

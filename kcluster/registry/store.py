@@ -21,7 +21,7 @@ from kcluster.client.admin import Admin, admin_for
 from kcluster.client.connect import Target
 from kcluster.client.running import Deadline
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
 from kcluster.registry import topic
 from kcluster.registry.errors import Code, RegistryError
@@ -185,8 +185,8 @@ class Store:
     def _connected(self, deadline: Deadline) -> Admin:
         while (admin := self._admin) is None:
             try:
-                patience = Patience(request_ms=topic.REQUEST_MS)
-                self._admin = admin_for(self._connect(), patience=patience)
+                patience = Timeouts(request_ms=topic.REQUEST_MS)
+                self._admin = admin_for(self._connect(), timeouts=patience)
             except UsageError:
                 if deadline.left_ms < 2000 * RETRY_S:
                     raise

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Generic, Protocol, TypeVar
 
-from kcluster.client_core.exchange import Exchange, Outgoing, Patience
+from kcluster.client_core.exchange import Exchange, Outgoing, Timeouts
 from kcluster.sim.clients import Call, SimClient
 from kcluster.sim.scheduler import MS
 from kcluster.wire.message import Message
@@ -54,7 +54,7 @@ class Application(Generic[C]):
     def _exchange(self) -> Exchange:
         brokers = list(self.client.cluster.broker_ids)
         self._random.shuffle(brokers)
-        return Exchange(brokers, Patience(request_ms=3_000, backoff_ms=20, topic_ms=1 << 40))
+        return Exchange(brokers, Timeouts(request_ms=3_000, backoff_ms=20, topic_ms=1 << 40))
 
     # --- for subclasses ---------------------------------------------------------------------
 

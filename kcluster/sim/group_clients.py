@@ -16,7 +16,7 @@ from kcluster.check.groups import Committed, GroupHistory
 from kcluster.check.ownership import GroupPartition
 from kcluster.check.seen import require
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.consumer import Consumed, ConsumerSettings, From
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
 from kcluster.client_core.exchange import Outgoing, broker_of_connection
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
 from kcluster.client_core.membership import MembershipSettings
@@ -158,7 +158,7 @@ class GroupMember(Application[GroupConsumerCore]):
         self._coordinators = coordinators
         self.topics = topics
         self.is_settled = False
-        self._taken: list[Consumed] = []
+        self._taken: list[ConsumerRecord] = []
         self._assignments: dict[TopicPartition, int] = {}
         self._serial = 0
         self._starts = 0

@@ -13,7 +13,7 @@ from typing import Final
 
 from kcluster.check.share_states import Terms
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
-from kcluster.client_core.share_records import Acquired
+from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.sim.application import Application
 from kcluster.sim.clients import SimClient, Sleep, Task
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -64,7 +64,7 @@ class ShareMember(Application[ShareConsumerCore]):
         self.is_settled = False
         self._topics = topics
         self._is_away = False
-        self._taken: list[Acquired] = []
+        self._taken: list[AcquiredRecord] = []
         self._busy_until_ms = 0
         self._starts = 0
 
@@ -155,7 +155,7 @@ class ShareMember(Application[ShareConsumerCore]):
             self._busy_until_ms = now_ms + work_ms
         self._tick_by(max(self._busy_until_ms, now_ms + 1))
 
-    def _kind(self, record: Acquired) -> AcknowledgeType:
+    def _kind(self, record: AcquiredRecord) -> AcknowledgeType:
         if record.record.offset % POISON == POISON - 1:
             return AcknowledgeType.RELEASE
         is_failed = not self.is_settled and self._random.random() < self.plan.failures

@@ -288,8 +288,8 @@ def _write(
     def act(_: Admin) -> str:
         to = host.view.target
         with Producer(
-            to.where, cluster=to.cluster, security=to.security, delivery_ms=WRITE_MS,
-            creates_topics=False,
+            to.where, cluster=to.cluster, security=to.security, delivery_timeout_ms=WRITE_MS,
+            allow_auto_create_topics=False,
         ) as own:  # fmt: skip
             delivery = own.wait(own.send(topic, value, key, headers, partition=partition))
             if delivery.error is not None:

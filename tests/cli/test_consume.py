@@ -10,7 +10,7 @@ import pytest
 
 from kcluster.cli.consume import _line_format
 from kcluster.cli.reading import Isolation, Reading
-from kcluster.client_core.consumer import Consumed, From
+from kcluster.client_core.consumer import ConsumerRecord, From
 from kcluster.files import record_template
 from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
@@ -75,7 +75,7 @@ def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     value, key = "\x1b]0;é\a\r\x9b2J\t\n".encode(), b"\x9b"
-    consumed = Consumed(TopicPartition("orders", 0), Record(value, key, [("\x1b", b"\x08")]))
+    consumed = ConsumerRecord(TopicPartition("orders", 0), Record(value, key, [("\x1b", b"\x08")]))
 
     def printed(*, is_terminal: bool) -> list[bytes]:
         monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.consumer import Consumed, ConsumerSettings, From, Place
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import MembershipSettings, State
@@ -56,7 +56,7 @@ def until(
     cluster: GroupOfLists,
     cores: list[GroupConsumerCore],
     is_so: Callable[[], bool],
-    got: list[Consumed] | None = None,
+    got: list[ConsumerRecord] | None = None,
     steps: int = 5000,
 ) -> None:
     """Let time pass until `is_so` returns True. Records are marked as processed at once."""
@@ -87,7 +87,7 @@ def committed(cluster: GroupOfLists) -> bool:
     return all(cluster.offsets.get(tp) == log.end_offset for tp, log in cluster.logs.items())
 
 
-def values(got: list[Consumed]) -> list[tuple[TopicPartition, int]]:
+def values(got: list[ConsumerRecord]) -> list[tuple[TopicPartition, int]]:
     return [(consumed.tp, consumed.record.offset) for consumed in got]
 
 
@@ -178,7 +178,7 @@ def test_a_cooperative_member_that_leaves_during_a_rebalance_commits_all_partiti
     until(cluster, [first], lambda: committed(cluster))
     write(cluster, 5)
     second.join(cluster.now_ms)
-    taken: list[Consumed] = []
+    taken: list[ConsumerRecord] = []
     while first.membership.state is not State.GIVING_UP:
         cluster.step_all([first, second])
         taken += first.take()
@@ -201,7 +201,7 @@ def test_a_slow_program_keeps_its_partitions_until_its_next_poll(assignor: str) 
     slow, other = member(assignor), member(assignor)
     slow.asks_before_revoking = True
     slow.join(0)
-    taken: list[Consumed] = []
+    taken: list[ConsumerRecord] = []
     while len(taken) < 80:
         cluster.step_all([slow])
         taken += slow.take()
@@ -285,7 +285,7 @@ def test_a_member_that_was_removed_while_it_stood_still_returns_no_records(assig
         assert core.take() == []
         cluster.carry(core.exchange)
     assert core.events[-1] == Revoked(tuple(sorted(cluster.logs)), is_lost=True)
-    got: list[Consumed] = []
+    got: list[ConsumerRecord] = []
     until(cluster, [core], lambda: committed(cluster), got)
     assert sorted(values(got)) == sorted(everything(cluster))
 
@@ -351,7 +351,7 @@ def test_without_a_limit_a_member_takes_few_enough_records_to_process_them_in_ti
 def test_records_not_marked_as_processed_are_delivered_to_the_next_owner() -> None:
     cluster, core = group(partitions=1), member()
     core.join(0)
-    taken: list[Consumed] = []
+    taken: list[ConsumerRecord] = []
     while len(taken) < 20:
         cluster.step_all([core])
         taken += core.take()
@@ -382,7 +382,7 @@ def test_a_member_reads_what_replaced_records_with_committed_offsets(
     [log] = cluster.logs.values()
     log.truncate(12)
     write(cluster, later)
-    got: list[Consumed] = []
+    got: list[ConsumerRecord] = []
     until(cluster, [core], lambda: committed(cluster), got)
     assert [consumed.record.offset for consumed in got] == list(range(12, 12 + later))
 
@@ -564,7 +564,7 @@ def test_members_with_different_assignors_share_a_group() -> None:
     """Java's client offers both by default, too. The group takes the one that all support."""
     cluster = group()
     cores = [member(RANGE), member(COOPERATIVE_STICKY), member(RANGE)]
-    got: list[Consumed] = []
+    got: list[ConsumerRecord] = []
     for core in cores:
         core.join(cluster.now_ms)
         until(cluster, cores, lambda: core.membership.state is State.STABLE, got)  # noqa: B023
@@ -744,7 +744,7 @@ def test_a_transactional_member_learns_that_uncommitted_records_were_taken_away(
     first, second = member(), member()
     first.is_transactional = True
     first.join(0)
-    taken: list[Consumed] = []
+    taken: list[ConsumerRecord] = []
     while len(taken) < 80:
         cluster.step_all([first])
         taken += first.take()
@@ -765,7 +765,7 @@ def test_a_member_with_a_pattern_rejoins_when_matching_topics_change(assignor: s
     )  # fmt: skip
     core.join(0)
     assert not core.is_out
-    got: list[Consumed] = []
+    got: list[ConsumerRecord] = []
     until(cluster, [core], lambda: committed(cluster), got)
     assert cluster.generation == 1
 
