@@ -22,7 +22,7 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.launch import MODULE, Launch
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
-from kcluster.supervisor_client.requests import any_broker
+from tests.live.bus_requests import any_broker
 from kcluster.wire import bus
 from kcluster.wire import control as c
 from kcluster.wire.messages import create_topics

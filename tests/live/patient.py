@@ -10,7 +10,7 @@ from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Failed, ProducerSettings
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.requests import any_broker
+from tests.live.bus_requests import any_broker
 from kcluster.wire.messages import elect_leaders
 from tests.live.conftest import LiveCluster
 

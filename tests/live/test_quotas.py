@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, Producer, ThrottleEvent, TopicPartition
 
-from kcluster.supervisor_client.requests import any_broker
+from tests.live.bus_requests import any_broker
 from kcluster.wire.messages import alter_client_quotas_request as m
 from tests.live.conftest import LiveCluster
 

@@ -10,7 +10,7 @@ import zmq
 
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.requests import KafkaConnection
+from tests.live.bus_requests import KafkaConnection
 from kcluster.wire import bus
 from kcluster.wire.message import encode
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
