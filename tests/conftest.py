@@ -20,7 +20,7 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 from kcluster.cli import output
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

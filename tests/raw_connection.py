@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, TypeVar
 
-from kcluster.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
+from kcluster.basics.model import address_text
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError, TimedOut, UsageError
-from kcluster.model import address_text
+from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
 from kcluster.wire.apis import APIS
 from kcluster.wire.frame import parse_response_header, request_frame
 from kcluster.wire.message import Message, decode

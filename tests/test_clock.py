@@ -1,4 +1,4 @@
-"""`kcluster.clock` measures real time, whatever a test does with the functions of `time`."""
+"""`kcluster.basics.clock` measures real time, whatever a test does with the functions of `time`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from kcluster import clock
+from kcluster.basics import clock
 
 
 def test_the_clock_goes_on_while_that_of_a_test_stands_still(

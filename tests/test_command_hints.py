@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 
 SCRIPT = f'#!/bin/sh\nexec {sys.executable} -m kcluster.cli.main "$@"\n'
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from kcluster import extras
+from kcluster.basics import extras
 from kcluster.errors import UsageError
 from kcluster.processes.check_machine import OK, WARNING, check_dependencies, check_extra
-from kcluster.schemas.schema import SchemaType, imported
+from kcluster.registry.formats.schema import SchemaType, imported
 
 ROOT = Path(__file__).parent.parent
 UV_CONFIG = "home = /usr/bin\nuv = 0.9.0\n"
@@ -134,7 +134,7 @@ def test_schemas_give_the_same_advice(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     environment.absent.add("jsonschema")
-    monkeypatch.setitem(sys.modules, "kcluster.schemas.json_validation", None)
+    monkeypatch.setitem(sys.modules, "kcluster.registry.formats.json_validation", None)
     with pytest.raises(UsageError) as schema:
         imported(SchemaType.JSON, "json_validation")
     assert schema.value.hint == advice("registry")

@@ -9,7 +9,7 @@ import pytest
 
 PROGRAM = """
 import ctypes, os, sys
-from kcluster.forks import OfOneProcess, watch
+from kcluster.basics.forks import OfOneProcess, watch
 
 class Client(OfOneProcess):
     pass

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 
 SHOW = "import queue, sys, kcluster, msgspec; print(queue.Queue, kcluster.__file__, sys.argv[1:])"
 

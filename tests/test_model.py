@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.model import counted
+from kcluster.basics.model import counted
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ KNOW_EACH_OTHER = {
     ("kcluster.core.replication.stream", "kcluster.core.replication.leader"),
     ("kcluster.core.replication.stream", "kcluster.core.replication.progress"),
     ("kcluster.core.replication.stream", "kcluster.core.replication.replica"),
-    ("kcluster.cluster.chaos", "kcluster.chaos.scenario_run"),
+    ("kcluster.cluster.chaos", "kcluster.tools.chaos.scenarios.run"),
 }
 """Imports between modules of one subject, the second of which also needs the first."""
 

@@ -22,9 +22,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check import groups
 from kcluster.check.history import FAIL, OK, History
-from kcluster.model import TopicPartition
 
 JEPSEN: Final = {
     **{name: name for name in (

@@ -18,9 +18,9 @@ from __future__ import annotations
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.seen import BatchSeen, ReplicaSeen, require
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
-from kcluster.model import TopicPartition
 
 NEVER = 1 << 62
 ANY_SIZE = NEVER - 1

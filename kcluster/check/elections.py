@@ -17,9 +17,9 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.check.seen import require
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.model import NO_LEADER, TopicPartition
 
 CREATE_WAIT_MS = 1000
 

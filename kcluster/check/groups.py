@@ -24,9 +24,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check import ownership
 from kcluster.check.ownership import GroupPartition, Ownership
-from kcluster.model import TopicPartition
 
 NEVER = -1
 """The committed offset of a partition that has none."""

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import GroupHistory
-from kcluster.model import TopicPartition
 
 OK = "ok"
 FAIL = "fail"

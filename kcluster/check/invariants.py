@@ -29,6 +29,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from kcluster.basics.model import NO_LEADER, TRANSACTIONS_TOPIC, ZERO_TOPIC_ID, TopicPartition
 from kcluster.check.compacted import CompactedTruth
 from kcluster.check.elections import Elections
 from kcluster.check.partition import PartitionTruth, ReplicaTruth
@@ -37,7 +38,6 @@ from kcluster.check.seen import BatchSeen, InvariantViolated, ReplicaSeen, requi
 from kcluster.check.transaction_rules import Aborted, CoordinatedTransactions
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import CorruptLogError
-from kcluster.model import NO_LEADER, TRANSACTIONS_TOPIC, ZERO_TOPIC_ID, TopicPartition
 
 Read = Callable[[int, int], Iterable[BatchSeen]]
 """Reads the batches of a replica's log from an offset up to another (exclusive)."""

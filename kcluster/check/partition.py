@@ -5,12 +5,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from dataclasses import dataclass, field
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.check.compacted import CompactedTruth
 from kcluster.check.producers import LastSequences, batch_committed
 from kcluster.check.seen import BatchSeen, ReplicaSeen
 from kcluster.check.transaction_rules import LogTransactions
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 from kcluster.wire.markers import Marker
 from kcluster.wire.records import CONTROL, TRANSACTIONAL
 

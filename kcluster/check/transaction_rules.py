@@ -20,10 +20,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.seen import BatchSeen, RecordSeen, ReplicaSeen, require
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.core.coordinators.transactions.transaction import State
-from kcluster.model import TopicPartition
 from kcluster.wire.markers import Marker
 from kcluster.wire.messages.fetch import PartitionData
 from kcluster.wire.records import BatchHeader

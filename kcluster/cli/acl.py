@@ -8,6 +8,8 @@ from typing import Annotated, Any
 
 import typer
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import printable
 from kcluster.cli import acl_rules, output
 from kcluster.cli.acl_rules import Chosen, word
 from kcluster.cli.kafka import admin_of, refusal, refusing, where
@@ -23,8 +25,6 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.security_operations import try_create_acls
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.limits import LIMITS
-from kcluster.model import printable
 from kcluster.wire.acl import (
     EVERYBODY,
     EVERYTHING,

@@ -10,10 +10,10 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from kcluster.command_hints import quoted
+from kcluster.basics.command_hints import quoted
+from kcluster.basics.model import java_address
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import java_address
 from kcluster.wire.acl import (
     CLUSTER_NAME,
     EVERYTHING,

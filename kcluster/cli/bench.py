@@ -6,10 +6,6 @@ from typing import Any
 
 import typer
 
-from kcluster.bench.compare import SCHEMA, Outcome, Plan, Target, as_json, mb_per_s, ratio, run
-from kcluster.bench.produce import Load, Round
-from kcluster.bench.workloads import Result, workloads
-from kcluster.bench.workloads import compare as compare_clusters
 from kcluster.cli import login, output
 from kcluster.cli.numbers import size as size_of
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
@@ -17,6 +13,19 @@ from kcluster.cli.parameters import argument, flag, option
 from kcluster.client.connect import parse_bootstrap
 from kcluster.client.local_user import local_security
 from kcluster.errors import InvalidInput
+from kcluster.tools.bench.compare import (
+    SCHEMA,
+    Outcome,
+    Plan,
+    Target,
+    as_json,
+    mb_per_s,
+    ratio,
+    run,
+)
+from kcluster.tools.bench.produce import Load, Round
+from kcluster.tools.bench.workloads import Result, workloads
+from kcluster.tools.bench.workloads import compare as compare_clusters
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kcluster.basics.command_hints import is_local
 from kcluster.cli import output
-from kcluster.command_hints import is_local
 
 
 def broker_settings(given: Mapping[str, str]) -> dict[str, str]:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from kcluster.basics.model import COORDINATOR, address_text
 from kcluster.cli import output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -17,7 +18,6 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, option, shared
 from kcluster.cli.recovery import recoveries_shown
 from kcluster.errors import InvalidInput
-from kcluster.model import COORDINATOR, address_text
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 from kcluster.cli import output
 from kcluster.cli.parameters import TYPED, flag, source_of
 from kcluster.errors import UsageError

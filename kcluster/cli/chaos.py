@@ -34,8 +34,8 @@ def report(
     kcluster chaos report -o html > verdict.html
     kcluster chaos report -o junit > verdict.xml
     """
-    from kcluster.chaos import last_verdict
     from kcluster.supervisor_client.find import recorded_cluster
+    from kcluster.tools.chaos.reports import last_verdict
 
     if cluster is not None:
         recorded_cluster(cluster)  # an error says which clusters exist

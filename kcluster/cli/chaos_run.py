@@ -55,8 +55,8 @@ def run(
     kcluster chaos run split --duration 1m --seed 7
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
-    from kcluster.chaos import scenario_run as engine
-    from kcluster.chaos.faults import time_of_day
+    from kcluster.tools.chaos.judges.faults import time_of_day
+    from kcluster.tools.chaos.scenarios import run as engine
 
     if program:
         check_program(program, "kcluster chaos run kill-leader -- COMMAND")
@@ -101,7 +101,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster chaos ls
     """
-    from kcluster.chaos.scenario import shipped
+    from kcluster.tools.chaos.scenarios.scenario import shipped
 
     found = shipped()
     if output_format is Format.JSON:
@@ -118,6 +118,6 @@ def show_scenario(
     \b
     kcluster chaos show split > my-split.toml
     """
-    from kcluster.chaos.scenario import path_of, text_of
+    from kcluster.tools.chaos.scenarios.scenario import path_of, text_of
 
     output.document(text_of(path_of(scenario)).rstrip("\n"))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.model import counted, time_text
 from kcluster.cli import output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -20,7 +21,6 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, option
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import TimedOut
-from kcluster.model import counted, time_text
 
 if TYPE_CHECKING:
     from kcluster.wire.events import ClusterEvent

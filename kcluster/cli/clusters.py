@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.cli import output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -18,7 +19,6 @@ from kcluster.cli.options import (
 )
 from kcluster.cli.parameters import flag, option
 from kcluster.errors import InvalidInput, NotRunning, UsageError
-from kcluster.model import SUPERVISOR
 from kcluster.processes.directories import free_name
 from kcluster.processes.links import forget_link
 from kcluster.processes.workdir import Workdir, process_name

@@ -18,8 +18,8 @@ from itertools import combinations, pairwise
 from pathlib import Path
 from typing import Any
 
-from kcluster.command_hints import COMMANDS, own_names
-from kcluster.model import CONTROLLER_NAMES
+from kcluster.basics.command_hints import COMMANDS, own_names
+from kcluster.basics.model import CONTROLLER_NAMES
 
 HIDDEN = frozenset({"groups"})
 """Short forms of other commands, which are not listed."""

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 import typer
 
+from kcluster.basics.command_hints import without_password
 from kcluster.cli import defaults, output, parameters, registry
 from kcluster.cli.options import Format, OutputFormat
-from kcluster.command_hints import without_password
 
 app = typer.Typer(
     name="config",

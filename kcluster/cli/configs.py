@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kcluster.basics.command_hints import quoted
 from kcluster.cli import numbers, output
 from kcluster.cli.options import Format
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import Config
-from kcluster.command_hints import quoted
 from kcluster.errors import ApiError, ErrorCode, UsageError
 
 if TYPE_CHECKING:

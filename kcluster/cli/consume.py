@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.command_hints import naming, quoted
 from kcluster.cli import login, output, records
 from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import where
@@ -30,10 +31,9 @@ from kcluster.client import positions
 from kcluster.client.consumer import Consumer
 from kcluster.client.driver import Transport
 from kcluster.client_core.places import ConsumerRecord
-from kcluster.command_hints import naming, quoted
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
-from kcluster.files.record_json import for_terminal, json_line
-from kcluster.files.record_template import Template, format_record, parse_template
+from kcluster.observe.files.record_json import for_terminal, json_line
+from kcluster.observe.files.record_template import Template, format_record, parse_template
 
 if TYPE_CHECKING:
     from kcluster.cli.schema_records import Decoder

@@ -7,6 +7,7 @@ from typing import Final
 
 import typer
 
+from kcluster.basics.command_hints import quoted
 from kcluster.cli import output
 from kcluster.cli.kafka import admin_of
 from kcluster.cli.reading import MEMBER_POLL_MS, WAIT_FOR_TOPIC, Reading, signals
@@ -15,7 +16,6 @@ from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.places import Place
 from kcluster.client_core.share_consumer import ShareSettings
 from kcluster.client_core.share_records import Acknowledged
-from kcluster.command_hints import quoted
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 
 OFFSET_RESET: Final = "share.auto.offset.reset"

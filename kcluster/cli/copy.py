@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster import quantities
+from kcluster.basics import quantities
 from kcluster.cli import login, options, output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, DryRun, Format, OutputFormat
 from kcluster.cli.parameters import argument, flag, option
@@ -25,7 +25,7 @@ from kcluster.errors import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.copying.request import Side
+    from kcluster.tools.copy.request import Side
 
 app = typer.Typer()
 
@@ -85,8 +85,8 @@ def copy(
     kcluster copy --to kafka-1:9092 --to-config admin.properties --acls --follow
     """
     from kcluster.cli import copy_report, waiting
-    from kcluster.copying.request import Request
-    from kcluster.copying.run import copy_topics
+    from kcluster.tools.copy.request import Request
+    from kcluster.tools.copy.run import copy_topics
 
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
@@ -148,7 +148,7 @@ def _with_our_options() -> Iterator[None]:
 
 def _side(flag: str, name: str | None, file: str | None, url: str | None, cluster: str) -> Side:
     """The cluster that the option `flag` and those that begin like it name."""
-    from kcluster.copying.request import Side
+    from kcluster.tools.copy.request import Side
 
     if name == "":
         raise InvalidInput(f"{flag} is empty", "it needs a name or HOST:PORT")

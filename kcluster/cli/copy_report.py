@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from kcluster.basics.model import counted, first_names, printable
 from kcluster.cli import output
 from kcluster.cli.load import interrupts
-from kcluster.copying.report import Plan, Problem, Result, Watcher
-from kcluster.copying.request import Request
-from kcluster.copying.task import Progress
 from kcluster.errors import UsageError
-from kcluster.model import counted, first_names, printable
+from kcluster.tools.copy.report import Plan, Problem, Result, Watcher
+from kcluster.tools.copy.request import Request
+from kcluster.tools.copy.task import Progress
 
 LIVE_S: Final = 0.25
 LOGGED_S: Final = 5.0

@@ -30,8 +30,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
+from kcluster.basics.command_hints import COMMANDS, SYNONYMS
 from kcluster.cli import parameters
-from kcluster.command_hints import COMMANDS, SYNONYMS
 from kcluster.errors import InvalidInput
 
 PROJECT_FILE = Path("kcluster.toml")
@@ -76,7 +76,7 @@ def read(config_files: list[Path]) -> Values:
 
 
 def _parsed(file: Path) -> dict[str, Any]:
-    from kcluster.files import encodings
+    from kcluster.observe.files import encodings
 
     return encodings.read_toml(file, "kcluster config path")
 

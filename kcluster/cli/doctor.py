@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.model import counted
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.errors import EXIT_UNHEALTHY
-from kcluster.model import counted
 
 if TYPE_CHECKING:
     from kcluster.processes.check_machine import Finding

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
+from kcluster.basics.model import printable
 from kcluster.cli import output
 from kcluster.cli.options import Format, OutputFormat
 from kcluster.cli.parameters import argument, flag
 from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, UsageError
-from kcluster.model import printable
 
 if TYPE_CHECKING:
-    from kcluster.files.dump import Entry
-    from kcluster.files.dump_log import Batch, Flaw
+    from kcluster.observe.files.dump import Entry
+    from kcluster.observe.files.dump_log import Batch, Flaw
 
 app = typer.Typer()
 
@@ -49,7 +49,7 @@ def dump_segment(
     kcluster segments orders-0 -o wide         # lists the files
     kcluster dump-segment --records 00000000000000000000.log
     """
-    from kcluster.files.dump import dump, kind_of
+    from kcluster.observe.files.dump import dump, kind_of
 
     for path in file:
         _check(path, kind_of(path.name))
@@ -81,7 +81,7 @@ def dump_segment(
 
 
 def _check(path: Path, kind: str) -> None:
-    from kcluster.files.dump import NAMES
+    from kcluster.observe.files.dump import NAMES
 
     if not path.exists():
         raise InvalidInput(f"there is no file {path}", "kcluster segments -o wide lists all files",
@@ -100,7 +100,7 @@ def _check(path: Path, kind: str) -> None:
 
 
 def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any]:
-    from kcluster.files.dump_log import Flaw, Remark
+    from kcluster.observe.files.dump_log import Flaw, Remark
 
     found: dict[str, Any] = {
         "file": str(path), "kind": kind, "bytes": path.stat().st_size,
@@ -122,8 +122,8 @@ def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any
 def _lines(entries: Iterator[Entry], flaws: list[Flaw], *, is_wide: bool) -> Iterator[str]:
     """The lines to print, one entry at a time, because a file may have many. Damaged entries are
     also added to `flaws`."""
-    from kcluster.files.dump import Fact
-    from kcluster.files.dump_log import Batch, Flaw, Remark
+    from kcluster.observe.files.dump import Fact
+    from kcluster.observe.files.dump_log import Batch, Flaw, Remark
 
     headed: type | None = None
     for entry in entries:

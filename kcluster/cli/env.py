@@ -10,10 +10,10 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics.command_hints import naming
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, cluster_option
 from kcluster.cli.parameters import option
-from kcluster.command_hints import naming
 from kcluster.errors import UsageError
 
 app = typer.Typer()

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import typer
 
+from kcluster.basics.clock import time_of_day
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, process_ids, wall_time_ago
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
-from kcluster.clock import time_of_day
 from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line

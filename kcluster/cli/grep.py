@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import TopicPartition, counted
 from kcluster.cli import output
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.places import Progress
 from kcluster.errors import UsageError
-from kcluster.model import TopicPartition, counted
 
 if TYPE_CHECKING:
     from kcluster.registry.values import SearchDecoder

@@ -8,6 +8,8 @@ from typing import Annotated
 import msgspec
 import typer
 
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import TopicPartition, counted
 from kcluster.cli import login, output, records
 from kcluster.cli.configs import alter_configs, corrected, print_configs
 from kcluster.cli.kafka import (
@@ -33,9 +35,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, Group
-from kcluster.command_hints import naming
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
-from kcluster.model import TopicPartition, counted
 
 app = typer.Typer(
     name="group",

@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import msgspec
 
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.files.encodings import odd_character
+from kcluster.observe.files.encodings import odd_character
 from kcluster.wire.records import Header
 
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'

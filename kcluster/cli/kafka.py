@@ -5,12 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from kcluster.basics.command_hints import is_local, is_saved
+from kcluster.basics.model import (
+    TopicPartition,
+    by_topic,
+    consecutive,
+    counted,
+    deleted_unread,
+    printable,
+)
 from kcluster.cli import login, output, waiting
 from kcluster.cli.options import DEFAULT_CLUSTER
 from kcluster.client.admin import GROUPS_MS, Admin, admin_for
 from kcluster.client.connect import Target
 from kcluster.client_core.admin import OPERATION_MS
-from kcluster.command_hints import is_local, is_saved
 from kcluster.errors import (
     ApiError,
     ErrorCode,
@@ -18,7 +26,6 @@ from kcluster.errors import (
     TimedOut,
     UsageError,
 )
-from kcluster.model import TopicPartition, by_topic, consecutive, counted, deleted_unread, printable
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 from msgspec.structs import asdict, replace
 
+from kcluster.basics.model import counted, output_id
 from kcluster.cli import output
 from kcluster.cli.brokers import (
     Coordinator,
@@ -40,13 +41,12 @@ from kcluster.errors import (
     InvalidInput,
     TimedOut,
 )
-from kcluster.model import counted, output_id
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
-    from kcluster.chaos.kills import KillPlan, KillResult
     from kcluster.observe.timeline import Step, Timeline
+    from kcluster.tools.chaos.kills import KillPlan, KillResult
 
 app = typer.Typer()
 
@@ -115,7 +115,7 @@ def kill_broker(
     kcluster kill-broker 2 --power-loss --restart-after 1s
     kcluster kill-broker --leader-of orders-0 --pause-followers
     """
-    from kcluster.chaos.kills import KillPlan
+    from kcluster.tools.chaos.kills import KillPlan
 
     if output_format is Format.JSON:
         output.be_quiet()
@@ -180,7 +180,7 @@ def _kill_ahead(
     output_format: Format,
 ) -> int:
     """Kill a leader that is ahead of its followers, and say what that has caused."""
-    from kcluster.chaos.leader_ahead import RESTART_MS, KilledAhead, kill_leader_ahead
+    from kcluster.tools.chaos.leader_ahead import RESTART_MS, KilledAhead, kill_leader_ahead
 
     shown: list[str] = []
 
@@ -209,7 +209,7 @@ def _has_summary(plan: KillPlan) -> bool:
 
 def _carry_out(cluster: str, plan: KillPlan, command: str, output_format: Format) -> KillResult:
     """Carry out the kills, and print their progress. `command` repeats the run."""
-    from kcluster.chaos.kills import CheckStep, carry_out
+    from kcluster.tools.chaos.kills import CheckStep, carry_out
 
     numbers = itertools.count(1)
 
@@ -245,7 +245,7 @@ def _exit_code(result: KillResult) -> int:
 
 
 def _print_result(plan: KillPlan, result: KillResult) -> None:
-    from kcluster.chaos.kills import spreads
+    from kcluster.tools.chaos.kills import spreads
 
     if not _has_summary(plan):
         for step in result.timelines[0].steps():
@@ -264,7 +264,7 @@ def _print_result(plan: KillPlan, result: KillResult) -> None:
 
 
 def _as_json(plan: KillPlan, result: KillResult, first_id: int) -> dict[str, Any]:
-    from kcluster.chaos.kills import STEPS, moment_ms, spreads
+    from kcluster.tools.chaos.kills import STEPS, moment_ms, spreads
 
     def steps(timeline: Timeline) -> list[Step]:
         return [replace(step, id=output_id(step.id, first_id)) for step in timeline.steps()]
@@ -309,7 +309,7 @@ def _until_interrupted(has_report: bool) -> Iterator[Callable[[], bool]]:
 
 
 def _line(number: int, plan: KillPlan, timeline: Timeline) -> str:
-    from kcluster.chaos.kills import STEPS, is_finished, moment_ms
+    from kcluster.tools.chaos.kills import STEPS, is_finished, moment_ms
 
     width = len(str(plan.times))
     parts = [f"kill {number:>{width}} of {plan.times}  {process_names(list(timeline.victims))}"]

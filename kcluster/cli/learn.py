@@ -8,13 +8,13 @@ from typing import Final
 
 import typer
 
-from kcluster import command_hints, interpreter
+from kcluster.basics import command_hints, interpreter
+from kcluster.basics.model import COORDINATOR, counted
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import following
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR, counted
 from kcluster.supervisor_client.find import connect
 
 app = typer.Typer()
@@ -46,7 +46,7 @@ def learn(
     kcluster learn --text
     """
     from kcluster.cli.top import show, why_no_tui
-    from kcluster.learn import files, progress
+    from kcluster.tools.learn import files, progress
 
     found = files.read_all(lessons or files.shipped())
     if is_list:

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from kcluster.cli import output
-from kcluster.learn import progress
-from kcluster.learn.course import Course, Noticed
-from kcluster.learn.lesson import CheckedLesson
-from kcluster.learn.session import Session
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.course import Course, Noticed
+from kcluster.tools.learn.lesson import CheckedLesson
+from kcluster.tools.learn.session import Session
 from kcluster.tui.lines import clean
 
 LINES_SHOWN: Final = 10

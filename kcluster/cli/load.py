@@ -26,8 +26,8 @@ from kcluster.cli.verdict import VerdictFormat, VerdictOutput, command_of, exit_
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from kcluster.chaos.load_run import Progress
-    from kcluster.chaos.report import Figures
+    from kcluster.tools.chaos.load.run import Progress
+    from kcluster.tools.chaos.reports.report import Figures
 
 app = typer.Typer()
 
@@ -98,9 +98,9 @@ def load(
     kcluster load --transactions --producers 3
     kcluster load --share --readers 4 --partitions 2
     """
-    from kcluster.chaos.load_run import run_load
-    from kcluster.chaos.plan import LoadPlan, LoadTask
     from kcluster.cli import waiting
+    from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
+    from kcluster.tools.chaos.load.run import run_load
 
     if output_format is VerdictFormat.JSON:
         output.be_quiet()
@@ -172,7 +172,7 @@ class _ProgressPrinter:
         self._printed_s = 0.0
 
     def print(self, progress: Progress) -> None:
-        from kcluster.chaos.load_run import WritingEnded
+        from kcluster.tools.chaos.load.run import WritingEnded
 
         if isinstance(progress, str):
             output.note(progress)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import typer
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 from kcluster.cli.parameters import flag, option
 from kcluster.errors import InvalidInput, UsageError
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics.clock import time_of_day
+from kcluster.basics.model import CONTROLLER_NAMES
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import argument, flag, option
 from kcluster.cli.signal_handlers import following
-from kcluster.clock import time_of_day
 from kcluster.errors import NotFound
-from kcluster.model import CONTROLLER_NAMES
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
 

@@ -62,7 +62,7 @@ def run(arguments: list[str]) -> int:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     is_debug = "--debug" in arguments
     arguments = [word for word in arguments if word != "--debug"]
-    from kcluster import command_hints
+    from kcluster.basics import command_hints
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE, KclusterError, UsageError
 
     arguments = command_hints.own_names(arguments)

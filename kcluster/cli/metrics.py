@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.parameters import flag, option

@@ -1,4 +1,4 @@
-"""Reads the values of all options that are numbers, in the forms of `kcluster/quantities.py`.
+"""Reads the values of all options that are numbers, in the forms of `kcluster/basics/quantities.py`.
 
 The metavar of an option decides which one: BYTES or SIZE, SECONDS, or else a count.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.quantities import milliseconds, number, percentage, size, whole
+from kcluster.basics.quantities import milliseconds, number, percentage, size, whole
 
 __all__ = ["milliseconds", "number", "percentage", "read", "size", "whole"]
 

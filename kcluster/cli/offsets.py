@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli import kafka, output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -24,7 +25,6 @@ from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Offset
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
-from kcluster.model import TopicPartition
 
 app = typer.Typer()
 """The commands of this app belong to the group `kcluster topic`."""

@@ -8,11 +8,11 @@ import time
 from collections.abc import Container
 from typing import Annotated
 
+from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
 from kcluster.cli import login
 from kcluster.cli.numbers import milliseconds, whole
 from kcluster.cli.parameters import shared
 from kcluster.errors import InvalidInput
-from kcluster.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
 
 __all__ = ["milliseconds"]
 

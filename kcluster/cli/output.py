@@ -15,10 +15,10 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kcluster.command_hints import typed, without_password
+from kcluster.basics.command_hints import typed, without_password
+from kcluster.basics.model import printable
+from kcluster.basics.quantities import size_text
 from kcluster.errors import ApiError, KclusterError, UsageError
-from kcluster.model import printable
-from kcluster.quantities import size_text
 
 if TYPE_CHECKING:
     from rich.console import Console

@@ -19,7 +19,7 @@ from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 from kcluster.cli import defaults, login, output
 from kcluster.cli.parameters import TYPED, source_of
 from kcluster.errors import InvalidInput, UsageError

@@ -27,8 +27,8 @@ from kcluster.cli.sender import Sender
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, InvalidInput, UsageError
-from kcluster.files import encodings
-from kcluster.files.record_template import unescaped
+from kcluster.observe.files import encodings
+from kcluster.observe.files.record_template import unescaped
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
 from kcluster.wire.schema_ids import HEADER_ENDING

@@ -9,7 +9,8 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
+from kcluster.basics.model import counted, similar_names
 from kcluster.cli import output, waiting
 from kcluster.cli.grep import Grep
 from kcluster.cli.kafka import note_deleted
@@ -19,7 +20,6 @@ from kcluster.client_core.consumer import From, Place
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, NotFound
-from kcluster.model import counted, similar_names
 
 WAIT_FOR_TOPIC = Timeouts(topic_ms=1 << 50)
 """Waits without limit for a topic that does not exist yet."""

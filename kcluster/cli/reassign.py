@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.model import TopicPartition, counted
 from kcluster.cli import output
 from kcluster.cli.numbers import size
 from kcluster.cli.options import (
@@ -26,10 +27,9 @@ from kcluster.cli.parameters import argument, flag, option
 from kcluster.errors import (
     InvalidInput,
 )
-from kcluster.model import TopicPartition, counted
 
 if TYPE_CHECKING:
-    from kcluster.reassignment.carry_out import Cancelled, Copying, Planned, Reassigner, Step
+    from kcluster.cluster.operations.reassigner import Cancelled, Copying, Planned, Reassigner, Step
 
 app = typer.Typer()
 
@@ -125,8 +125,14 @@ def reassign(
 @contextmanager
 def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
     """Connect a Reassigner that prints its steps."""
+    from kcluster.cluster.operations.reassigner import (
+        Cancelled,
+        Completed,
+        Copying,
+        Planned,
+        Reassigner,
+    )
     from kcluster.cluster.process_connections import ProcessConnections
-    from kcluster.reassignment.carry_out import Cancelled, Completed, Copying, Planned, Reassigner
 
     def print_step(step: Step) -> None:
         match step:
@@ -155,7 +161,7 @@ def throttle_rate(text: str | None) -> int | None:
 
 
 def _read(file: Path) -> dict[TopicPartition, list[int]]:
-    from kcluster.reassignment.plan import from_json
+    from kcluster.cluster.operations.reassignment_plan import from_json
 
     if str(file) == "-":
         return from_json(sys.stdin.buffer.read(), "standard input")

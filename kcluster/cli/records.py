@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from kcluster.basics.model import similar_names as near
 from kcluster.cli import login, waiting
 from kcluster.client.driver import Transport
 from kcluster.client.positions import position
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
-from kcluster.model import similar_names as near
 
 __all__ = ["near", "position"]
 

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import typer
 
+from kcluster.basics.command_hints import COMMANDS, SECTIONS
 from kcluster.cli import changes, login, output, parameters, precedence
 from kcluster.cli.parameters import flag
-from kcluster.command_hints import COMMANDS, SECTIONS
 
 MODULES: Final = {
     **dict.fromkeys(("down", "purge", "forget", "ls", "version"), "clusters"),

@@ -98,9 +98,9 @@ def run(
     kcluster run --brokers 1 --topic orders:3 --env BROKERS -- npm test
     kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
     """
-    from kcluster.chaos.program import shell_status, started_program
     from kcluster.cluster import Cluster
     from kcluster.supervisor_client.wording import worded_for
+    from kcluster.tools.chaos.scenarios.program import shell_status, started_program
 
     class OwnCluster(Cluster):
         _reader = "run"

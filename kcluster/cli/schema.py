@@ -10,6 +10,8 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
+from kcluster.basics.command_hints import quoted
+from kcluster.basics.model import printable
 from kcluster.cli import login, output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -21,16 +23,14 @@ from kcluster.cli.options import (
     RegistryUrl,
 )
 from kcluster.cli.parameters import argument, flag, option, shared
-from kcluster.command_hints import quoted
 from kcluster.errors import InvalidInput, NotFound
-from kcluster.model import printable
 from kcluster.registry.client import Entry, Refused
 from kcluster.registry.errors import Code
 from kcluster.registry.file_checks import CheckedFiles, compare
 from kcluster.registry.find_version import find_version
+from kcluster.registry.formats.schema import SchemaType
 from kcluster.registry.schema_files import Checked, SchemaFiles
 from kcluster.registry.subjects import LEVELS
-from kcluster.schemas.schema import SchemaType
 
 app = typer.Typer(
     name="schema",

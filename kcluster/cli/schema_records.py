@@ -10,14 +10,14 @@ from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import printable
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import InvalidInput
-from kcluster.files.record_json import json_line
-from kcluster.model import printable
+from kcluster.observe.files.record_json import json_line
 from kcluster.registry import values
 from kcluster.registry.client import Entry, RegistryClient
 from kcluster.registry.find_version import find_version
-from kcluster.schemas.schema import InvalidValue, SchemaType
+from kcluster.registry.formats.schema import InvalidValue, SchemaType
 
 if TYPE_CHECKING:
     from kcluster.cli.jsonl import Input, Parse

@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
+from kcluster.basics.model import COORDINATOR, output_id
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat, process_ids
 from kcluster.cli.parameters import argument, option
 from kcluster.errors import NotFound
-from kcluster.model import COORDINATOR, output_id
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from kcluster.files.segments import SegmentFile
-    from kcluster.model import TopicPartition
+    from kcluster.basics.model import TopicPartition
+    from kcluster.observe.files.segments import SegmentFile
 
 app = typer.Typer()
 
@@ -51,7 +51,7 @@ def segments(
     kcluster segments orders-0 --broker 1      # one replica
     kcluster segments -o wide                  # with file names for kcluster dump-segment
     """
-    from kcluster.files.segments import read_clock, read_segments
+    from kcluster.observe.files.segments import read_clock, read_segments
     from kcluster.processes.workdir import holder
     from kcluster.supervisor_client.find import recorded_cluster
 
@@ -92,7 +92,7 @@ def _wanted(
     """The replicas to list, as (partition, broker), sorted by partition. UsageError with exit code
     4 for a broker or topic that does not exist."""
     from kcluster.core.metadata.metadata_log import DIRECTORY
-    from kcluster.files.segments import partitions_of
+    from kcluster.observe.files.segments import partitions_of
 
     for id in brokers:
         if id not in (COORDINATOR, *known_ids):

@@ -13,15 +13,15 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 
 import typer
 
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import counted
 from kcluster.cli import output, records
 from kcluster.cli.jsonl import Input
 from kcluster.cli.signal_handlers import handling
 from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
-from kcluster.command_hints import naming
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
-from kcluster.model import counted
 from kcluster.wire.records import Header
 
 CHUNK_BYTES = 1 << 18

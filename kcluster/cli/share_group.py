@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from kcluster.basics.model import TopicPartition, counted, first_names, member_name
 from kcluster.cli import output
 from kcluster.client_core.results import Group
 from kcluster.core.rebalance_texts import range_text, span_text
-from kcluster.model import TopicPartition, counted, first_names, member_name
 from kcluster.observe import shares
 from kcluster.observe.shares import InFlight
 from kcluster.supervisor_client.control import BusClient

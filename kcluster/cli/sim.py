@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
+from kcluster.basics.model import counted
 from kcluster.cli import output
 from kcluster.cli.options import Format, OutputFormat, milliseconds
 from kcluster.cli.parameters import flag, option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
-from kcluster.model import counted
 
 if TYPE_CHECKING:
     from rich.progress import Progress

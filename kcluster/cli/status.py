@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import typer
 
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import NO_LEADER, address_text, counted, time_text
 from kcluster.cli import login, output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -23,10 +25,8 @@ from kcluster.cli.options import (
 from kcluster.cli.output import styled
 from kcluster.cli.parameters import flag, option
 from kcluster.cli.signal_handlers import following
-from kcluster.command_hints import typed
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
-from kcluster.model import NO_LEADER, address_text, counted, time_text
-from kcluster.observe.composing import request_snapshot
+from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
 from kcluster.observe.snapshot import (
@@ -122,7 +122,7 @@ def _snapshots(
 ) -> Iterator[Callable[[], ClusterSnapshot]]:
     """A function that returns the next snapshot: after `interval_ms`, or at once for None."""
     if external is not None:
-        from kcluster.external.watch import ExternalWatch
+        from kcluster.observe.remote.watch import ExternalWatch
 
         with ExternalWatch(external, cluster, follows_groups=False) as following:
             yield following.snapshots(interval_ms or 0).__next__

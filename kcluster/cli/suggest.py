@@ -23,6 +23,7 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, quoted
 from kcluster.cli import registry
 from kcluster.cli.elsewhere import (
     CONFIRMING,
@@ -40,7 +41,6 @@ from kcluster.cli.elsewhere import (
 )
 from kcluster.cli.options import process_ids
 from kcluster.cli.parameters import ClickException
-from kcluster.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, quoted
 from kcluster.errors import InvalidInput, UsageError
 
 SIMILARITY_MIN = 0.7

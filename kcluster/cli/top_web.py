@@ -10,10 +10,10 @@ import signal
 import socket
 import sys
 
-from kcluster import extras, interpreter
+from kcluster.basics import extras, interpreter
+from kcluster.basics.model import address_text
 from kcluster.cli import output
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import address_text
 
 LOOPBACK = "127.0.0.1"
 

@@ -8,6 +8,8 @@ from typing import Annotated, Any, NamedTuple
 
 import typer
 
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import NO_LEADER, TopicPartition, counted
 from kcluster.cli import cleanup, offsets, output
 from kcluster.cli.broker_settings import note_topic_settings
 from kcluster.cli.configs import alter_configs, as_options, corrected, print_configs
@@ -26,9 +28,7 @@ from kcluster.cli.parameters import argument, flag, option, shared
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
-from kcluster.command_hints import naming
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.model import NO_LEADER, TopicPartition, counted
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
                   no_args_is_help=True)  # fmt: skip
@@ -223,7 +223,7 @@ class _Described(NamedTuple):
 def _with_sizes(cluster: str, name: str) -> _Described:
     """Partitions of a topic of a kcluster cluster. Its brokers report the sizes of the logs too."""
     from kcluster.cli.status import partition_rows
-    from kcluster.observe.composing import request_snapshot
+    from kcluster.observe.build_status import request_snapshot
     from kcluster.supervisor_client.control import BusClient
     from kcluster.supervisor_client.find import connect
 

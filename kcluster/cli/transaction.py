@@ -9,6 +9,8 @@ from typing import Any
 import typer
 from msgspec.structs import asdict
 
+from kcluster.basics.command_hints import naming, quoted, typed
+from kcluster.basics.model import TopicPartition
 from kcluster.cli import output, records
 from kcluster.cli.kafka import (
     as_objects,
@@ -29,9 +31,7 @@ from kcluster.cli.options import (
 from kcluster.cli.parameters import argument, option
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
-from kcluster.command_hints import naming, quoted, typed
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
-from kcluster.model import TopicPartition
 
 app = typer.Typer(
     name="transaction", help="List, describe and abort transactions.", no_args_is_help=True

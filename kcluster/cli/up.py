@@ -19,6 +19,7 @@ from typing import Any
 
 import typer
 
+from kcluster.basics.model import COORDINATOR, REGISTRY, counted
 from kcluster.cli import ahead, defaults, login, output
 from kcluster.cli.broker_settings import broker_settings
 from kcluster.cli.options import (
@@ -52,7 +53,6 @@ from kcluster.cli.start_options import (
 )
 from kcluster.cli.top import show, why_no_tui
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
-from kcluster.model import COORDINATOR, REGISTRY, counted
 from kcluster.processes.launch import Launch
 
 app = typer.Typer()

@@ -10,6 +10,7 @@ from typing import Annotated
 
 import typer
 
+from kcluster.basics.command_hints import naming
 from kcluster.cli import output
 from kcluster.cli.kafka import local_admin, similar, where
 from kcluster.cli.options import (
@@ -24,7 +25,6 @@ from kcluster.cli.parameters import argument, shared
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.results import ScramCredentialInfo
-from kcluster.command_hints import naming
 from kcluster.errors import (
     InvalidInput,
     KclusterError,

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from kcluster.basics.model import counted
 from kcluster.cli import output
 from kcluster.cli.parameters import shared
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
-from kcluster.model import counted
 
 if TYPE_CHECKING:
-    from kcluster.chaos.report import Report
+    from kcluster.tools.chaos.reports.report import Report
 
 
 class VerdictFormat(enum.StrEnum):
@@ -38,7 +38,7 @@ def store_report(report: Report, cluster: str, bootstrap: str | None, command: s
     """The report with the command that repeats the run. It is stored for `chaos report`."""
     import msgspec
 
-    from kcluster.chaos import last_verdict
+    from kcluster.tools.chaos.reports import last_verdict
 
     report = msgspec.structs.replace(report, command=command)
     if problem := last_verdict.save(report, cluster, bootstrap):
@@ -79,19 +79,19 @@ def show(report: Report, output_format: VerdictFormat) -> None:
         case VerdictFormat.JSON:
             output.json(as_json(report))
         case VerdictFormat.JUNIT:
-            from kcluster.chaos import junit
+            from kcluster.tools.chaos.reports import junit
 
             output.document(junit.document(report))
         case VerdictFormat.HTML:
-            from kcluster.chaos import page
+            from kcluster.tools.chaos.reports import html_page
 
-            output.document(page.document(report))
+            output.document(html_page.document(report))
         case _:
             print_report(report)
 
 
 def as_json(report: Report) -> dict[str, object]:
-    from kcluster.chaos import wording
+    from kcluster.tools.chaos.reports import wording
 
     return wording.as_json(report)
 
@@ -103,7 +103,7 @@ def exit_code(report: Report) -> int:
 
 
 def print_report(report: Report) -> None:
-    from kcluster.chaos import wording
+    from kcluster.tools.chaos.reports import wording
 
     if struck := wording.faults_struck(report):
         output.data(f"warning: {struck}" if wording.warning(report) else struck)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import typer
 
+from kcluster.basics.model import COORDINATOR, counted, output_id
 from kcluster.cli import output
 from kcluster.cli.options import (
     DEFAULT_CLUSTER,
@@ -16,12 +17,11 @@ from kcluster.cli.options import (
     OutputFormat,
 )
 from kcluster.errors import EXIT_CHECK_FAILED
-from kcluster.model import COORDINATOR, counted, output_id
 from kcluster.supervisor_client.find import recorded_cluster
 
 if TYPE_CHECKING:
-    from kcluster.files.checked_replica import Damage
-    from kcluster.files.verify import Report
+    from kcluster.observe.files.checked_replica import Damage
+    from kcluster.observe.files.verify import Report
 
 app = typer.Typer()
 
@@ -53,8 +53,8 @@ def verify(
 
 def check(cluster: str) -> Report:
     """Check all files of a cluster, with a progress bar on a terminal."""
-    from kcluster.files import verify as checking
-    from kcluster.files.verify_target import target_of
+    from kcluster.observe.files import verify as checking
+    from kcluster.observe.files.verify_target import target_of
 
     target = target_of(cluster)
     if output.is_quiet() or not sys.stderr.isatty():

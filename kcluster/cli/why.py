@@ -10,23 +10,29 @@ from typing import TYPE_CHECKING
 import typer
 from msgspec.structs import asdict
 
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import (
+    NO_LEADER,
+    SHARE_STATE_TOPIC,
+    TopicPartition,
+    printable,
+    similar_names,
+)
 from kcluster.cli import output
 from kcluster.cli.options import DEFAULT_CLUSTER, ClusterName, parse_partition, wall_time_ago
 from kcluster.cli.parameters import argument, option
-from kcluster.command_hints import naming
 from kcluster.errors import (
     InvalidInput,
     KclusterError,
     NotFound,
 )
-from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition, printable, similar_names
 from kcluster.observe.local_time import clock
 from kcluster.wire.events import isr_text
 
 if TYPE_CHECKING:
     from kcluster.observe.causes import Change, History
     from kcluster.observe.rebalances import GroupHistory
-    from kcluster.observe.returns import ReturnedRecords
+    from kcluster.observe.redeliveries import ReturnedRecords
 
 app = typer.Typer()
 
@@ -69,7 +75,7 @@ def why(
     kcluster why group:billing
     """
     from kcluster.observe.causes import empty_history, explain
-    from kcluster.observe.returns import returned_records
+    from kcluster.observe.redeliveries import returned_records
     from kcluster.processes.journal import read_events
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
@@ -110,7 +116,7 @@ def _since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedR
 
 
 def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
-    from kcluster.observe.returns import returned_lines
+    from kcluster.observe.redeliveries import returned_lines
 
     if returned:
         output.data("")

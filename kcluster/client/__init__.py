@@ -43,6 +43,7 @@ import importlib
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
+    from kcluster.basics.model import TopicPartition
     from kcluster.client.admin import Admin
     from kcluster.client.async_share_consumer import AsyncShareConsumer
     from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
@@ -102,7 +103,6 @@ if TYPE_CHECKING:
         TransactionAborted,
         UsageError,
     )
-    from kcluster.model import TopicPartition
     from kcluster.wire.acl import Acl, AclFilter
     from kcluster.wire.compression import Compression
     from kcluster.wire.message import Message

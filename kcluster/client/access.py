@@ -16,6 +16,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
+from kcluster.basics.model import address_text
 from kcluster.client import key_stores
 from kcluster.client.security import PEM, ClientSecurity
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
@@ -28,7 +29,6 @@ from kcluster.errors import (
     RemoteProtocolError,
     UsageError,
 )
-from kcluster.model import address_text
 
 FRAME_BYTES_MAX: Final = 1 << 20
 """Largest response during authentication."""

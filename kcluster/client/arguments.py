@@ -22,10 +22,10 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.old_names import with_new_names
 from kcluster.client_core.places import From, Place
 from kcluster.errors import ArgumentError
-from kcluster.model import TopicPartition
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar, Unpack
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
@@ -28,7 +29,6 @@ from kcluster.client_core.membership import CLASSIC, MembershipSettings
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.places import ConsumerRecord, Progress
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
-from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record
 

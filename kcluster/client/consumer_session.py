@@ -8,6 +8,7 @@ import re
 import uuid
 from collections.abc import Iterable
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.exchange import Exchange
@@ -16,7 +17,6 @@ from kcluster.client_core.membership import CLASSIC, CONSUMER, MembershipSetting
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.transaction_offsets import GroupMember
 from kcluster.errors import ApiError, ArgumentError, InvalidInput
-from kcluster.model import TopicPartition
 
 
 def member_settings(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:

@@ -17,7 +17,7 @@ import threading
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.client.read_only import refuse_change
 from kcluster.client_core.exchange import Exchange, Outgoing
 from kcluster.client_core.explanation import Explanation

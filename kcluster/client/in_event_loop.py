@@ -13,7 +13,8 @@ import asyncio
 import contextlib
 from typing import TypeVar
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.forks import not_here
 from kcluster.client import interrupts
 from kcluster.client.connect import refused
 from kcluster.client.driver import Transport
@@ -21,7 +22,6 @@ from kcluster.client.interrupts import HELD, raise_held, shielded, wrap_handlers
 from kcluster.client.over_tcp import TcpTransport
 from kcluster.client.running import CALLBACKS, Runner, Waiting
 from kcluster.errors import AuthenticationFailed
-from kcluster.forks import not_here
 
 T = TypeVar("T")
 

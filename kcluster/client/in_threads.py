@@ -23,12 +23,12 @@ import threading
 import weakref
 from typing import Final, TypeVar
 
+from kcluster.basics.forks import not_here
 from kcluster.client import interrupts
 from kcluster.client.driver import STEP_MS_MAX, Transport
 from kcluster.client.interrupts import HELD, raise_held, wrap_handlers
 from kcluster.client.running import CALLBACKS, Runner, Waiting
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.forks import not_here
 
 T = TypeVar("T")
 

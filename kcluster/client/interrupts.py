@@ -26,7 +26,7 @@ from signal import SIGHUP, SIGINT, SIGTERM
 from types import CodeType, FrameType
 from typing import Any, Final, Protocol, TypeVar, cast
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.client.arguments import Arguments
 from kcluster.world.signals import ENDING_SIGNALS
 

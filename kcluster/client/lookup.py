@@ -10,7 +10,7 @@ import threading
 from collections import deque
 from typing import Final
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.client.wakeup import Wakeup
 
 FORGET_S: Final = 1.0

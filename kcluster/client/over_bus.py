@@ -16,11 +16,11 @@ from dataclasses import dataclass
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.limits import LIMITS
 from kcluster.client.driver import Arrived, Lost
 from kcluster.client.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
-from kcluster.limits import LIMITS
 from kcluster.supervisor_client.control import ClientContext, SupervisorStopped
 from kcluster.wire import bus
 

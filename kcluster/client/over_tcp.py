@@ -22,14 +22,14 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.model import address_text
 from kcluster.client.driver import LOGGER, Arrived, Lost
 from kcluster.client.lookup import Lookups, SocketAddress
 from kcluster.client.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.client_core.negotiation import CORRELATION
 from kcluster.errors import AuthenticationFailed, ConnectionOptions
-from kcluster.model import address_text
 
 CONNECT_S = 2.0
 LOOK_UP_S = 15.0

@@ -12,9 +12,9 @@ import time
 from datetime import datetime
 from typing import Final
 
+from kcluster.basics.quantities import milliseconds, whole
 from kcluster.client_core.places import From, Place
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.quantities import milliseconds, whole
 
 _CLOCK: Final = re.compile(r"\d\d:\d\d")
 

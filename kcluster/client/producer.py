@@ -20,7 +20,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.forks import HERE, not_here
 from kcluster.client.driver import Transport
 from kcluster.client.generated.producer import ProducerMethods
 from kcluster.client.interrupts import HELD, leave_shield, public, shielded, uninterrupted
@@ -29,7 +30,6 @@ from kcluster.client.running import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, initialize, send_offsets
 from kcluster.client_core.producer import Delivered, Delivery, Failed
 from kcluster.errors import ArgumentError
-from kcluster.forks import HERE, not_here
 from kcluster.wire.records import Header
 
 if TYPE_CHECKING:

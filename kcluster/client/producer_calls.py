@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Final, Unpack
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import Arguments, checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Transport
@@ -26,7 +27,6 @@ from kcluster.client_core.producer import (
     ProducerSettings,
 )
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from kcluster.basics.model import TopicPartition, counted
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import offsets_at
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
-from kcluster.model import TopicPartition, counted
 
 
 def refuse_active(group: Group, hint: str) -> None:

@@ -21,12 +21,12 @@ from typing import (
     TypeVar,
 )
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.forks import OfOneProcess, watch
 from kcluster.client import interrupts
 from kcluster.client.connect import Target, Where
 from kcluster.client.driver import Core, Driver, Transport
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.forks import OfOneProcess, watch
 
 if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation

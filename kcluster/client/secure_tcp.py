@@ -20,7 +20,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, cast
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.client.access import Access, not_accepted
 from kcluster.client.driver import Arrived, Lost
 from kcluster.client.over_tcp import CONNECT_S, Address, Connection, TcpTransport

@@ -11,6 +11,8 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final, Unpack
 
+from kcluster.basics.forks import not_here
+from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
 from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import new_member_id, subscription
@@ -23,8 +25,6 @@ from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import Acknowledged, AcquiredRecord
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
-from kcluster.forks import not_here
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 IMPLICIT: Final = "implicit"

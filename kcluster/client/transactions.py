@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer_calls import ProducerCalls
 from kcluster.client.running import CALLBACKS, Timeout, Waiting

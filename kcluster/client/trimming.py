@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, delete_records
 from kcluster.client_core.places import From, Place
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 
 REASONS: Final = {
     ErrorCode.OFFSET_OUT_OF_RANGE: "the partition ends before that offset",

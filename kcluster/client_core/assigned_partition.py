@@ -13,10 +13,10 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.places import From, Place
-from kcluster.model import TopicPartition
 
 EPOCHS_MAX: Final = 100
 """How many changes of the leader epoch are remembered for a partition."""

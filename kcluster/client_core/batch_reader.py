@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.exchange import ASK_AGAIN
@@ -24,7 +25,6 @@ from kcluster.client_core.fetch_requests import (
     fetch_request,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 
 __all__ = ["Batch", "BatchReader", "FetchPosition", "Fetched", "PartitionFetch", "fetch"]

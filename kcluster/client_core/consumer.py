@@ -28,6 +28,7 @@ import re
 from collections.abc import Callable, Iterable, KeysView, Mapping
 from typing import Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.assigned_partition import AssignedPartition, ReadEpochs
 from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_number
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
@@ -43,7 +44,6 @@ from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets
 from kcluster.client_core.places import ConsumerRecord, From, Place, Progress
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
 from kcluster.wire.records import Record

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
+from kcluster.basics.model import READ_COMMITTED
 from kcluster.errors import InvalidInput
-from kcluster.model import READ_COMMITTED
 
 ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITTED}
 """Kafka's numbers, by the names of its setting `isolation.level`."""

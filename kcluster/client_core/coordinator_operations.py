@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
+from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.client_core.admin import ANY, Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.exchange import METADATA_VERSION
 from kcluster.client_core.operations import Reason, answered, described, metadata_request, refuse
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages.metadata import (
@@ -37,7 +37,7 @@ new one."""
 
 KEYS_PER_REQUEST: Final = 100
 """How many groups or transactional ids one request names. Our brokers may delay a request that
-names more by seconds (`ordinary_objects` in `kcluster/limits.py`)."""
+names more by seconds (`ordinary_objects` in `kcluster/basics/limits.py`)."""
 
 T = TypeVar("T")
 

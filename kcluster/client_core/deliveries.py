@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.records import BatchBuilder, read_records
 
 

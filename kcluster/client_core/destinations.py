@@ -11,11 +11,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.deliveries import Batch, Delivery
 from kcluster.client_core.producer_id import NO_PRODUCER, ProducerId
 from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.records import Header
 

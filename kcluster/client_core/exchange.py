@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.pending_requests import (
     Outgoing,
     Patience,
@@ -29,7 +30,6 @@ from kcluster.client_core.pending_requests import (
 )
 from kcluster.client_core.topic_view import Leader, TopicView
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.apis import api_of
 from kcluster.wire.message import Message
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition, counted
 from kcluster.client_core.exchange import Exchange, Pending
 from kcluster.client_core.waits import Subject, Wait
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition, counted
 from kcluster.wire.apis import api_of
 from kcluster.wire.messages.describe_configs import (
     DescribeConfigsRequest,

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assigned_partition import AssignedPartition
 from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import ConsumerRecord
-from kcluster.model import TopicPartition
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record
 

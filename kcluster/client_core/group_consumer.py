@@ -29,6 +29,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import Coordination
@@ -38,7 +39,6 @@ from kcluster.client_core.offsets import GroupOffsets
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError
-from kcluster.model import TopicPartition
 
 REVOKE_MS: Final = 5_000
 """How long a partition that is given up is kept until its offsets are committed. After that, its

@@ -13,11 +13,11 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.client_core.assignors import ASSIGNORS
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.member import MembershipSettings
 from kcluster.errors import ErrorCode, RemoteProtocolError
-from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.consumer_protocol import (
     Subscription,
     decode_subscription,

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Ask, Operation, Pause
 from kcluster.client_core.coordination import NOT_YET
@@ -49,7 +50,6 @@ from kcluster.client_core.operations import (
 )
 from kcluster.client_core.results import SHARE
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages import offset_commit as oc

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.membership import CLASSIC, CONSUMER
 from kcluster.client_core.results import SHARE, STREAMS
 from kcluster.errors import RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, decode_assignment
 from kcluster.wire.message import Message
 from kcluster.wire.messages import consumer_group_describe as cd

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from kcluster.model import TopicPartition, by_topic
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.wire.messages import list_offsets as lo
 
 LIST_OFFSETS_VERSION: Final = 7

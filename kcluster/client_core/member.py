@@ -12,9 +12,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import ASSIGNORS, COOPERATIVE_STICKY, RANGE
 from kcluster.errors import ApiError, InvalidInput
-from kcluster.model import TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.client_core.coordination import Coordination

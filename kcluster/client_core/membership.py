@@ -33,12 +33,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, NO_GENERATION, RANGE, user_data
 from kcluster.client_core.coordination import NOT_YET, Coordination
 from kcluster.client_core.group_leader import GroupLeader
 from kcluster.client_core.member import CLASSIC, CONSUMER, Member, MembershipSettings, Owner, State
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
     Subscription,

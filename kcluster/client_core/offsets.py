@@ -15,12 +15,12 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.client_core.assigned_partition import ReadEpochs
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import NOT_YET, Coordination
 from kcluster.client_core.membership import Membership
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_fetch as of
 

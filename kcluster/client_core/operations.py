@@ -10,6 +10,7 @@ import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
+from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic, topic_id_text
 from kcluster.client_core import list_offsets
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
@@ -17,7 +18,6 @@ from kcluster.client_core.consumer_settings import isolation_number
 from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
 from kcluster.client_core.repetition import Repetition
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition, by_topic, topic_id_text
 from kcluster.wire.message import Message
 from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct

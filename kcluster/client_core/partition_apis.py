@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
+from kcluster.basics.model import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.client_core import fetch_requests as fr
 from kcluster.client_core import offsets
 from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
 from kcluster.client_core.operations import per_topic
-from kcluster.model import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import fetch, produce
 from kcluster.wire.messages import offset_commit as oc

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.waits import Waits
-from kcluster.model import TopicPartition
 from kcluster.wire.message import Message
 
 PAUSE_MS_MAX: Final = 500

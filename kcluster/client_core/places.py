@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 from kcluster.wire.records import Header, Record
 
 

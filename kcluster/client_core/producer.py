@@ -27,6 +27,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.deliveries import Batch, Delivered, Delivery, Failed
 from kcluster.client_core.destinations import PartitionState, TopicState, Waiting, why_no_topic
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange
@@ -38,7 +39,6 @@ from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.topic_view import TopicView
 from kcluster.client_core.unacknowledged import Unacknowledged
 from kcluster.errors import ErrorCode, RemoteProtocolError
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
 from kcluster.wire.records import TRANSACTIONAL, Header
 

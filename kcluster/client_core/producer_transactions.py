@@ -26,6 +26,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from kcluster import __version__
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.client_core.coordination import TRANSACTION, Coordination
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import INIT_PRODUCER_ID_VERSION, NO_PRODUCER, ProducerId
@@ -40,7 +41,6 @@ from kcluster.errors import (
     ProducerFenced,
     TransactionAborted,
 )
-from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import (
     AddOffsetsToTxnRequest,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.operations import (
@@ -20,7 +21,6 @@ from kcluster.client_core.operations import (
     settled,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import alter_partition_reassignments as ar
 from kcluster.wire.messages.describe_log_dirs import DescribeLogDirsRequest
 from kcluster.wire.messages.list_partition_reassignments import ListPartitionReassignmentsRequest

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 
 SHARE: Final = "share"
 """The type of share groups (KIP-932)."""

@@ -24,6 +24,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
+from kcluster.basics.model import NO_LEADER, TopicId, TopicPartition, counted
 from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, Outgoing
 from kcluster.client_core.member import MembershipSettings, State
@@ -36,7 +37,6 @@ from kcluster.client_core.share_session import (
 )
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.model import NO_LEADER, TopicId, TopicPartition, counted
 from kcluster.wire.error_answers import refusal
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import ShareFetchRequest

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange
-from kcluster.model import TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import ShareFetchRequest, ShareFetchResponse

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.member import MembershipSettings
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 
 FIRST_HEARTBEAT_MS: Final = 100

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
@@ -22,7 +23,6 @@ from kcluster.client_core.coordinator_operations import (
 from kcluster.client_core.exchange import NOT_THE_LEADER
 from kcluster.client_core.operations import per_topic, refuse
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.message import Message
 from kcluster.wire.messages import alter_share_group_offsets as ao
 from kcluster.wire.messages import delete_share_group_offsets as do

@@ -16,10 +16,10 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.fetched_batch import RECORD_OVERHEAD_BYTES
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import PartitionData
 from kcluster.wire.records import Record, batches, check_crc, read_sized_parts

@@ -14,10 +14,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.share_records import Acknowledged, Outcome
 from kcluster.errors import DENIALS, ApiError, ErrorCode
-from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.messages import share_acknowledge as sa
 from kcluster.wire.messages import share_fetch as sf
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType

@@ -10,12 +10,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Final
 
+from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core.admin import ANY, AdminCore, Ask, Future, Operation, Pause, Stopped
 from kcluster.client_core.exchange import Exchange, Timeouts, second_connection
 from kcluster.client_core.fetch_requests import FETCH_VERSION
 from kcluster.client_core.partition_apis import FETCHES, PRODUCE, PartitionApi
 from kcluster.errors import DENIALS, RETRIABLE, ErrorCode, error_name
-from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.produce import PartitionProduceResponse
 from kcluster.wire.records import LENGTH_OVERHEAD

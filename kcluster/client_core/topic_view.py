@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, ZERO_TOPIC_ID
 from kcluster.wire.messages.metadata import MetadataResponsePartition
 
 

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import ProducerId
 from kcluster.errors import RETRIABLE, ErrorCode
-from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.txn_offset_commit import (

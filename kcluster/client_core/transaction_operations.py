@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
@@ -25,7 +26,6 @@ from kcluster.client_core.coordinator_operations import (
 )
 from kcluster.client_core.operations import Reason, at_leaders, per_topic, refuse, topics
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import describe_producers as dp
 from kcluster.wire.messages import describe_transactions as dt

@@ -11,8 +11,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 
 GAP_MS: Final = 5_000
 """Two failures with a longer gap than this belong to separate waits. A connection attempt fits into

@@ -38,11 +38,11 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from kcluster.cluster.asynchronous import AsyncCluster, AsyncTopic
     from kcluster.cluster.cluster import Cluster
+    from kcluster.cluster.operations.reassigner import ReassignmentProgress
+    from kcluster.cluster.operations.reassignment_plan import Move
     from kcluster.cluster.operations.restart import RestartedBroker
     from kcluster.cluster.timeout import ClusterTimeout
     from kcluster.cluster.topic import Topic
-    from kcluster.reassignment.carry_out import ReassignmentProgress
-    from kcluster.reassignment.plan import Move
 
 __all__ = [
     "AsyncCluster", "AsyncTopic", "Cluster", "ClusterTimeout", "Move", "ReassignmentProgress",
@@ -54,8 +54,8 @@ _MODULES: Final = {
     "AsyncTopic": "kcluster.cluster.asynchronous",
     "Cluster": "kcluster.cluster.cluster",
     "ClusterTimeout": "kcluster.cluster.timeout",
-    "Move": "kcluster.reassignment.plan",
-    "ReassignmentProgress": "kcluster.reassignment.carry_out",
+    "Move": "kcluster.cluster.operations.reassignment_plan",
+    "ReassignmentProgress": "kcluster.cluster.operations.reassigner",
     "RestartedBroker": "kcluster.cluster.operations.restart",
     "Topic": "kcluster.cluster.topic",
 }

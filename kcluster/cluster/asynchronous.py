@@ -17,12 +17,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
+from kcluster.basics.forks import watch
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.cluster.topic import Topic
 from kcluster.errors import UsageError
-from kcluster.forks import watch
 from kcluster.supervisor_client.client_settings import ClientSettings
 
 if TYPE_CHECKING:

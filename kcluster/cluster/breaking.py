@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final, Unpack
 
+from kcluster.basics.model import COORDINATOR, output_id
 from kcluster.cluster import roles
 from kcluster.cluster.chaos import Chaos
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.cluster.roles import Role
 from kcluster.cluster.running import RunningCluster
-from kcluster.model import COORDINATOR, output_id
 from kcluster.wire import control as c
 
 ENDED: Final = ("stopped", "killed", "failed")

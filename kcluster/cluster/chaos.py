@@ -17,9 +17,9 @@ import time
 import warnings
 from typing import Any, Final, Self
 
+from kcluster.basics.model import counted
+from kcluster.basics.quantities import milliseconds
 from kcluster.errors import InvalidInput, KclusterError, Unhealthy
-from kcluster.model import counted
-from kcluster.quantities import milliseconds
 
 SEEN_MS: Final = 250
 """`faults_struck` counts a fault after this time, so that the report has it too when the block
@@ -37,16 +37,16 @@ class Chaos:
         seed: int | None,
         min_faults: int = 0,
     ) -> None:
-        from kcluster.chaos import scenario_run  # noqa: PLC0415 - it stands above this package
         from kcluster.processes.worker import Worker  # noqa: PLC0415 - rarely needed
+        from kcluster.tools.chaos.scenarios import run  # noqa: PLC0415 - it stands above this package
 
         if min_faults < 0:
             raise InvalidInput(f"min_faults is {min_faults}", "it has to be 0 or more")
-        seed = scenario_run.random_seed() if seed is None else seed
+        seed = run.random_seed() if seed is None else seed
         words = ["kcluster", "chaos", "run", "--cluster", cluster]
         words += [] if duration is None else ["--duration", f"{duration}s"]
         words += ["--seed", str(seed), *(["--min-faults", str(min_faults)] if min_faults else [])]
-        options = scenario_run.ScenarioOptions(
+        options = run.ScenarioOptions(
             scenario=str(scenario),  # it may be a Path
             seed=seed,
             cluster=cluster,
@@ -59,7 +59,7 @@ class Chaos:
         self._cluster = cluster
         self._begun_ms = time.time_ns() // 1_000_000
         self._error: KclusterError | None = None
-        self._worker = Worker("scenario", scenario_run.run_scenario_to_json, options)
+        self._worker = Worker("scenario", run.run_scenario_to_json, options)
         self._has_begun = threading.Event()
         self._thread = threading.Thread(target=self._follow_worker, name="chaos", daemon=True)
         self._thread.start()

@@ -11,6 +11,8 @@ from typing import Any, ClassVar, Final, Self
 
 import msgspec
 
+from kcluster.basics.forks import watch
+from kcluster.basics.model import counted
 from kcluster.client.arguments import checked
 from kcluster.cluster import security, unclosed
 from kcluster.cluster.breaking import BreakingMethods
@@ -22,8 +24,6 @@ from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
 from kcluster.config.values import texts
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
-from kcluster.forks import watch
-from kcluster.model import counted
 from kcluster.processes import certificates
 from kcluster.processes.launch import Launch
 from kcluster.processes.schemas import checked_directory, register

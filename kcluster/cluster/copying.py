@@ -11,7 +11,7 @@ from kcluster.errors import ArgumentError
 
 if TYPE_CHECKING:
     from kcluster.client.security import ClientSecurity
-    from kcluster.copying.report import Report
+    from kcluster.tools.copy.report import Report
 
 
 class NamedCluster(Protocol):
@@ -48,7 +48,7 @@ class CopyMethods(RunningCluster):
         Returns the plan and the result. Raises UsageError if a cluster fails or the plan has a
         refusal, and CheckFailed if the clusters differ afterwards. With `check=False`, refusals
         and differences only stand in the report."""
-        from kcluster.copying import report, request, run  # noqa: PLC0415 - rarely needed
+        from kcluster.tools.copy import report, request, run  # noqa: PLC0415 - rarely needed
 
         other = target if source is None else source
         if other is None or not (source is None or target is None):

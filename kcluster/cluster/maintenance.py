@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
 from kcluster.cluster.operations.reassign import choose_moves, partitions_named
+from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
+from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.remove_broker import remove_broker
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.roles import PartitionName
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.waiting import WAIT_S
 from kcluster.errors import ArgumentError
-from kcluster.model import TopicPartition
-from kcluster.reassignment.carry_out import Reassigner, ReassignmentProgress
-from kcluster.reassignment.plan import Move
 from kcluster.wire import control as c
 
 REASSIGN_S: Final = 600.0

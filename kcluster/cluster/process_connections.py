@@ -12,7 +12,7 @@ from typing import ClassVar, Final, Self
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import Unhealthy
-from kcluster.observe.composing import read_image
+from kcluster.observe.build_status import read_image
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.control import BusClient, ControlClient
 

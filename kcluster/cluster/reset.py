@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import counted
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import counted
 from kcluster.observe.clients import client_text
 from kcluster.wire.acl import AclFilter
 from kcluster.wire.monitoring import ClientConnection

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import TYPE_CHECKING, TypedDict
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.errors import ArgumentError, NotFound, Unhealthy
-from kcluster.model import NO_LEADER, TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.metadata.image import ClusterImage

@@ -9,14 +9,14 @@ import threading
 from functools import partial
 from pathlib import Path
 
+from kcluster.basics.forks import OfOneProcess, see_fork
 from kcluster.client.admin import Admin
 from kcluster.client.producer import Producer
 from kcluster.cluster.connections import Connections
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.forks import OfOneProcess, see_fork
+from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.clients import connected_clients
-from kcluster.observe.composing import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient

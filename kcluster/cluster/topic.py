@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.forks import OfOneProcess
+from kcluster.basics.model import TopicPartition, counted
 from kcluster.client_core.places import ConsumerRecord, From, Place
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import find_partition
-from kcluster.forks import OfOneProcess
-from kcluster.model import TopicPartition, counted
 from kcluster.wire.records import Header
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.results import Group
 from kcluster.cluster import roles
 from kcluster.cluster.roles import PartitionName
@@ -14,7 +15,6 @@ from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.observe.progress import STALLED_S, Distances, RecoveryDeadline
 
 WAIT_S: Final = 30.0

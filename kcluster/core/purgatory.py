@@ -23,9 +23,9 @@ from typing import Final, Protocol
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.limits import LIMITS
 
 _BUCKET_BITS: Final = 5
 """The width of a bucket is between 1/16 and 1/32 of the wait, and at least 1 ms."""

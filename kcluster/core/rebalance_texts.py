@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import consecutive, counted, time_text
 from kcluster.core import traces as t
-from kcluster.model import consecutive, counted, time_text
 
 MEMBER_CHANGES = {
     t.MemberChange.JOINED: "joined",

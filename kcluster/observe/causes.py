@@ -15,9 +15,9 @@ from operator import attrgetter
 
 import msgspec
 
+from kcluster.basics.model import NO_LEADER, TopicPartition, counted
 from kcluster.core import traces as t
 from kcluster.core.traces import Cause
-from kcluster.model import NO_LEADER, TopicPartition, counted
 from kcluster.observe.event_traces import read_as, trace_of
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, Leaderships
 from kcluster.observe.process_history import (

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.observe.composing import read_image
+from kcluster.observe.build_status import read_image
 from kcluster.observe.timeline import STAGES, Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire import bus

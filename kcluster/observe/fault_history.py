@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from kcluster.observe.event_traces import (
     Action,
     Died,

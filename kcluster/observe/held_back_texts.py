@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kcluster.command_hints import naming
-from kcluster.model import counted
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import counted
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot
 

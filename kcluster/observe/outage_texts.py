@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from kcluster.model import COORDINATOR, counted
+from kcluster.basics.model import COORDINATOR, counted
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
 from kcluster.observe.outages import FirstWrite, Outage, Spans
 

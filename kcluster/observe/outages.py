@@ -14,9 +14,9 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.traces import Cause
-from kcluster.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.observe import event_traces as e
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import parse_fault

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, counted
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.model import COORDINATOR, counted
 from kcluster.wire import control as c
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause, Trace
-from kcluster.model import COORDINATOR
 from kcluster.observe.event_traces import (
     Action,
     Asked,

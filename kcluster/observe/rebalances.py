@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition, counted, printable
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import (
     member_text,
@@ -22,11 +23,10 @@ from kcluster.core.rebalance_texts import (
     share_change_text,
     span_text,
 )
-from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition, counted, printable
 from kcluster.observe.causes import Change, explain
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.process_history import Clock
-from kcluster.observe.returns import ReturnedRecords, returned_records
+from kcluster.observe.redeliveries import ReturnedRecords, returned_records
 from kcluster.wire.events import ClusterEvent, first_after_loss
 
 TYPES: Final = frozenset({"group", "member", "share"})

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from kcluster.basics.model import TopicPartition, member_name
 from kcluster.core.rebalance_texts import offsets_text, span_text
-from kcluster.model import TopicPartition, member_name
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.model import NO_LEADER
+from kcluster.basics.model import NO_LEADER
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire import monitoring
 from kcluster.wire.control import RegistryStatus

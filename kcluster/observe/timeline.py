@@ -21,9 +21,9 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.observe.event_traces import Died, Ready, trace_of
 from kcluster.wire.bus import ProcessState
 from kcluster.wire.control import Moment

@@ -20,9 +20,9 @@ from typing import NamedTuple
 import msgspec
 import zmq
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.model import COORDINATOR
-from kcluster.observe.composing import BrokerReport, Partitions, build_snapshot, image_of
+from kcluster.observe.build_status import BrokerReport, Partitions, build_snapshot, image_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import (
     RESPONSES,

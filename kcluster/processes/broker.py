@@ -7,10 +7,10 @@ import time
 from pathlib import Path
 from random import Random
 
+from kcluster.basics.model import address_text
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.turn import Turn
-from kcluster.model import address_text
 from kcluster.processes import recovering
 from kcluster.processes.server import ServerArguments, ServerRuntime, main_of
 from kcluster.processes.survival import record_reported, restart_kind

@@ -10,8 +10,8 @@ import contextlib
 from collections import Counter
 from collections.abc import Sequence
 
+from kcluster.basics.model import counted
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import counted
 from kcluster.processes.listeners import (
     broker_port_problem,
     check_distinct,

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.listeners import WILDCARDS
 

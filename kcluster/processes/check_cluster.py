@@ -7,9 +7,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from kcluster.basics.model import COORDINATOR, counted
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR, counted
-from kcluster.observe.composing import request_snapshot
+from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes import certificates
 from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 import kcluster
-from kcluster.extras import EXTRAS, install_command, package_of
+from kcluster.basics.extras import EXTRAS, install_command, package_of
 from kcluster.processes.sockets import SOCKET_PATH_MAX, bases
 
 OK: Final = "ok"

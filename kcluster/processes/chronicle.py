@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 
+from kcluster.basics.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import (
     member_text,
@@ -20,7 +21,6 @@ from kcluster.core.rebalance_texts import (
     return_text,
     share_change_text,
 )
-from kcluster.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
 from kcluster.wire.events import ClusterEvent, isr_text, leader_text, replicas_text
 
 Fields = dict[str, str | int | bool | list[int]]

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import COORDINATOR
 from kcluster.processes.waiting import now_ms
 from kcluster.wire import control as c
 from kcluster.wire.clock_moves import MoveClock

@@ -15,8 +15,8 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, REGISTRY, process_of_id
 from kcluster.errors import NotFound, NotRunning, UsageError
-from kcluster.model import COORDINATOR, REGISTRY, process_of_id
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.clock import ClockCommands
 from kcluster.processes.server import FAULT_INJECTION, has_faulty_disks

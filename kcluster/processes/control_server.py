@@ -16,7 +16,7 @@ from collections.abc import Sequence
 import msgspec
 import zmq
 
-from kcluster.limits import LIMITS
+from kcluster.basics.limits import LIMITS
 from kcluster.processes.commands import Commands
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent

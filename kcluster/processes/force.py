@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from kcluster.processes.directories import remove_left_over
 from kcluster.processes.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import holder, read_cluster

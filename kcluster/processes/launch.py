@@ -16,7 +16,7 @@ import os
 import posix
 from collections.abc import Iterator
 
-from kcluster import clock, interpreter
+from kcluster.basics import clock, interpreter
 
 MODULE = "kcluster.processes"
 

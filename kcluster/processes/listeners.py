@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import address_text
 from kcluster.core.turn import Listener
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import address_text
 from kcluster.processes.ports import port_problem
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.listeners import (

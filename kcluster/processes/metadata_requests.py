@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
+from kcluster.basics.model import NO_LEADER
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Buffer
-from kcluster.model import NO_LEADER
 from kcluster.processes.waiting import now_ms
 from kcluster.wire.monitoring import DescribeImage
 

@@ -19,7 +19,7 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Final, Protocol
 
-from kcluster.model import REGISTRY
+from kcluster.basics.model import REGISTRY
 from kcluster.processes.chronicle import Fields
 from kcluster.processes.compactors import EXIT_NOT_STARTED
 from kcluster.processes.server import ServerArguments

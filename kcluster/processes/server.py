@@ -21,12 +21,12 @@ from typing import Protocol
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.config.settings import Settings
 from kcluster.core import traces
 from kcluster.core.traces import Trace
 from kcluster.core.turn import Core, Event, Received, Send, Turn
 from kcluster.errors import KclusterError, UsageError
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.inherited import reset_signals
 from kcluster.processes.server_process import EXIT_REFUSED
 from kcluster.processes.small_files import make_private, write_lock

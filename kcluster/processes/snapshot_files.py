@@ -32,14 +32,14 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints
 from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
 from kcluster.core.metadata.restored import restored_files
 from kcluster.errors import CorruptLogError, InvalidInput, NotFound
-from kcluster.files.checked_replica import ReadOnlyFiles
-from kcluster.model import TopicPartition
+from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.small_files import make_private, replace_file
 from kcluster.processes.survival import BOOT_ID_FILE
 from kcluster.supervisor_client.find import BrokerEntry, security_dir

@@ -17,8 +17,8 @@ import signal
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import CorruptLogError, NotRunning, UsageError
-from kcluster.model import COORDINATOR
 from kcluster.processes import snapshot_files as files
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.waiting import now_ms, wall_ms

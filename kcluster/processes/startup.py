@@ -19,10 +19,10 @@ from pathlib import Path
 
 import msgspec
 
-from kcluster import extras
+from kcluster.basics import extras
+from kcluster.basics.model import SUPERVISOR
 from kcluster.config.users import stored_warnings
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import SUPERVISOR
 from kcluster.processes import certificates
 from kcluster.processes.commands import Commands
 from kcluster.processes.control_server import ControlServer

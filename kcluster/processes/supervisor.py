@@ -27,9 +27,9 @@ from random import Random
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted
 from kcluster.core import traces
 from kcluster.core.turn import Event, Received, Send
-from kcluster.model import COORDINATOR, SUPERVISOR, counted
 from kcluster.processes.chronicle import EventRecorder, Fields
 from kcluster.processes.compactors import EXIT_NOT_STARTED, Compactors
 from kcluster.processes.faults import Faults

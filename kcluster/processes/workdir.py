@@ -24,8 +24,8 @@ from pathlib import Path
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.processes.broker_ports import FIRST_PORT, BrokerPorts
 from kcluster.processes.directories import adopt, check_owner, check_usable, find_place
 from kcluster.processes.links import InUse, forget_link, record_link, remember_disk

@@ -25,7 +25,7 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 from kcluster.errors import KclusterError, UsageError
 
 T = TypeVar("T")

@@ -40,7 +40,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 from kcluster.processes.inherited import close_input_and_output
 from kcluster.processes.server import ServerArguments, leave
 from kcluster.world import platform

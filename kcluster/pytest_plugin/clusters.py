@@ -19,9 +19,9 @@ from typing import Any, Final, NoReturn, Self
 
 import pytest
 
+from kcluster.basics.command_hints import typed
 from kcluster.cluster import Cluster
 from kcluster.cluster.of_run import VARIABLE, ClusterOfRun
-from kcluster.command_hints import typed
 from kcluster.config.start import checked_start
 from kcluster.config.values import texts
 from kcluster.errors import AuthenticationFailed, KclusterError, UsageError

@@ -22,6 +22,7 @@ from typing import Any, Final, NoReturn
 
 import pytest
 
+from kcluster.basics.model import address_text
 from kcluster.client import properties
 from kcluster.client.connect import parse_bootstrap
 from kcluster.client.security import ClientSecurity
@@ -31,7 +32,6 @@ from kcluster.cluster.reset import topic_exists
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
-from kcluster.model import address_text
 from kcluster.pytest_plugin.login import security_of, settings_of
 from kcluster.supervisor_client.client_settings import ClientSettings
 

@@ -10,10 +10,10 @@ from typing import Final
 import pytest
 from pluggy import Result
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.model import address_text, counted
 from kcluster.cluster import Cluster
 from kcluster.errors import KclusterError
-from kcluster.model import address_text, counted
 from kcluster.observe.snapshot import ClusterSnapshot
 
 EVENTS_MAX: Final = 30

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.cluster import Cluster
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text

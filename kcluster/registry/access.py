@@ -21,6 +21,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.client.access import Access, secured
 from kcluster.client.admin import Admin
 from kcluster.client.security import ClientSecurity
@@ -33,7 +34,6 @@ from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
 from kcluster.core.signin.tokens import user_in
 from kcluster.errors import KclusterError, UsageError
-from kcluster.model import COORDINATOR
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.topic import TOPIC
 from kcluster.supervisor_client.control import ControlClient

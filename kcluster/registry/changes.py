@@ -17,9 +17,9 @@ from msgspec.structs import replace
 
 from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType
 from kcluster.registry.records import Config, Entry, Version, entry_of
 from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
-from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType
 
 NOT_GIVEN: Final = -1
 """The id or the version number of a candidate whose request has none."""

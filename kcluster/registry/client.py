@@ -25,7 +25,8 @@ from urllib.parse import quote, unquote, urlsplit
 
 import msgspec
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.model import printable
 from kcluster.client import access
 from kcluster.client.local_user import local_security
 from kcluster.client.security import ClientSecurity
@@ -36,9 +37,8 @@ from kcluster.errors import (
     NotRunning,
     UsageError,
 )
-from kcluster.model import printable
 from kcluster.registry import retries
-from kcluster.schemas.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
+from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
 from kcluster.supervisor_client.find import locate, running_cluster, security_dir
 from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.security import Security

@@ -8,11 +8,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NoReturn
 
+from kcluster.basics.model import printable
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import printable
 from kcluster.registry.client import Refused
+from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType, violations
 from kcluster.registry.schema_files import ENDINGS, Checked, SchemaFiles, _about, _File
-from kcluster.schemas.schema import InvalidSchema, Schema, SchemaType, violations
 
 
 class CheckedFiles(SchemaFiles):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kcluster.command_hints import naming
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import printable, similar_names
 from kcluster.errors import NotFound
-from kcluster.model import printable, similar_names
 from kcluster.registry.client import Entry, Refused, RegistryClient
 from kcluster.registry.errors import Code
 

@@ -12,9 +12,8 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import Final
 
-from kcluster.registry.records import Place, Reference, Version
-from kcluster.schemas.cache import LruCache
-from kcluster.schemas.schema import (
+from kcluster.registry.formats.cache import LruCache
+from kcluster.registry.formats.schema import (
     DEPTH_MAX,
     InvalidSchema,
     Schema,
@@ -23,6 +22,7 @@ from kcluster.schemas.schema import (
     parse,
     violations,
 )
+from kcluster.registry.records import Place, Reference, Version
 
 REFERENCES_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 8 << 20

@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from random import Random
 from typing import Final
 
-from kcluster import clock
+from kcluster.basics import clock
 
 TEMPORARY_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 

@@ -14,10 +14,10 @@ from typing import Any, Final
 from kcluster.errors import UsageError
 from kcluster.registry import changes
 from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.formats.schema import InvalidSchema, SchemaType
 from kcluster.registry.records import Entry, Version
 from kcluster.registry.request import RULES, Request, unsupported
 from kcluster.registry.subjects import LATEST, Subjects
-from kcluster.schemas.schema import InvalidSchema, SchemaType
 
 
 class Needs(enum.Enum):

@@ -24,9 +24,9 @@ from urllib.parse import unquote
 
 import msgspec
 
+from kcluster.basics.model import printable
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.files.encodings import decoded
-from kcluster.model import printable
+from kcluster.observe.files.encodings import decoded
 from kcluster.registry.client import (
     Entry,
     Reference,
@@ -36,8 +36,8 @@ from kcluster.registry.client import (
     subject_path,
 )
 from kcluster.registry.data_files import is_data
-from kcluster.schemas.avro_types import Parser
-from kcluster.schemas.schema import (
+from kcluster.registry.formats.avro_types import Parser
+from kcluster.registry.formats.schema import (
     DEPTH_MAX,
     TEXT_BYTES_MAX,
     InvalidSchema,

@@ -21,10 +21,10 @@ import msgspec
 
 from kcluster.client.running import Deadline
 from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.formats.schema import TEXT_BYTES_MAX
 from kcluster.registry.request import Request
 from kcluster.registry.routes import Needs, route_of
 from kcluster.registry.store import Store
-from kcluster.schemas.schema import TEXT_BYTES_MAX
 from kcluster.world.host_header import is_own_host
 
 if TYPE_CHECKING:

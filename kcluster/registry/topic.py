@@ -13,12 +13,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.batch_reader import BatchReader, Fetched, FetchPosition
 from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.registry.records import Entry
 from kcluster.wire.messages import produce as p
 from kcluster.wire.records import Record, build_batch, read_records

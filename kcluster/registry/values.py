@@ -17,12 +17,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from kcluster.basics.model import printable
 from kcluster.errors import KclusterError, UsageError
-from kcluster.model import printable
 from kcluster.registry.client import Missing, RegistryClient, RequestFailed, Unreachable
-from kcluster.schemas import json_text
-from kcluster.schemas.cache import LruCache
-from kcluster.schemas.schema import InvalidValue, Schema
+from kcluster.registry.formats import json_text
+from kcluster.registry.formats.cache import LruCache
+from kcluster.registry.formats.schema import InvalidValue, Schema
 from kcluster.wire.records import Header, Record
 
 KEY_HEADER: Final = "__key_schema_id"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kcluster.core.metadata.quotas import Entity
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId, TopicPartition
 from kcluster.sim.clients import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
 from kcluster.wire.message import Message
 from kcluster.wire.messages import alter_client_quotas_request as aq

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final, TypeVarTuple
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.check.deletions import Deletions
 from kcluster.check.history import OK
 from kcluster.core.metadata.quotas import (
@@ -30,7 +31,6 @@ from kcluster.core.metadata.quotas import (
     entity_of,
 )
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId, TopicPartition
 from kcluster.sim.admin import (
     alter_config,
     alter_quota,

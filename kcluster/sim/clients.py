@@ -15,10 +15,10 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any
 
+from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.check.history import FAIL, OK, History, Sent
 from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import Asked
 from kcluster.sim.scheduler import MS

@@ -22,8 +22,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Protocol
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Core, Disconnected, Event, Files
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.sim.compactors import Compactors
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import Frames, Network, Weather

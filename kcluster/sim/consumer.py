@@ -10,9 +10,9 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import Any
 
+from kcluster.basics.model import READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.check.transaction_rules import aborted_of
 from kcluster.errors import ErrorCode
-from kcluster.model import READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.sim.clients import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
 from kcluster.wire.markers import read_marker
 from kcluster.wire.messages import fetch as f

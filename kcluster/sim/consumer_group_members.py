@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import Committed
 from kcluster.client_core.consumer_membership import JOINS
 from kcluster.client_core.exchange import Outgoing
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
 from kcluster.client_core.membership import CONSUMER, MembershipSettings
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.sim.application import OnResponse
 from kcluster.sim.clients import SimClient
 from kcluster.sim.consumer_group_plan import ConsumerGroupPlan

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.check.groups import Committed, GroupHistory
 from kcluster.check.ownership import GroupPartition
 from kcluster.check.seen import require
@@ -33,7 +34,6 @@ from kcluster.core.traces import (
     WarningKind,
 )
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.sim.application import Application, OnResponse
 from kcluster.sim.clients import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
 from kcluster.sim.cluster import SimCluster

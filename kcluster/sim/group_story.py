@@ -19,8 +19,8 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.sim.clients import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
 from kcluster.wire.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest

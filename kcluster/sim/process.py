@@ -16,9 +16,9 @@ from typing import Any
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.core.turn import Core, DiskOperation, Event, StoodStill, Timer, Turn, run_turn
 from kcluster.errors import DiskError
-from kcluster.model import COORDINATOR, TopicPartition
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import Frames
 from kcluster.sim.scheduler import MS, Scheduler, draw

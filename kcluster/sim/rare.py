@@ -7,10 +7,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
+from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.turn import Event, StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import FAILED, STOPPED, Process
 from kcluster.sim.watch import Watch, partition_responses

@@ -16,14 +16,14 @@ from collections.abc import Callable, Generator, Sequence
 from random import Random
 from typing import Final
 
-from kcluster.check.history import History
-from kcluster.model import (
+from kcluster.basics.model import (
     COORDINATOR,
     OFFSETS_TOPIC,
     SHARE_STATE_TOPIC,
     TRANSACTIONS_TOPIC,
     TopicPartition,
 )
+from kcluster.check.history import History
 from kcluster.sim.clients import Call, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.network import Loss

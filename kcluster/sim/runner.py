@@ -22,7 +22,7 @@ from typing import IO, Self
 
 import msgspec
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 from kcluster.errors import KclusterError
 from kcluster.sim.trial import DIED, HUNG, MESSAGE_MAX, Failure, Outcome, Trial
 from kcluster.sim.worker import READY

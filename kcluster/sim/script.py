@@ -34,11 +34,11 @@ import errno
 from collections.abc import Callable
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.check.history import History
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR
 from kcluster.sim.admin import create_topic, delete_topic, reassign
 from kcluster.sim.clients import Call, Producer, SimClient, Task, metadata_request
 from kcluster.sim.cluster import NotReached, SimCluster

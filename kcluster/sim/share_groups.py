@@ -6,9 +6,9 @@ from collections.abc import Callable, Generator, Sequence
 from random import Random
 from typing import Any, Final
 
+from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition
 from kcluster.check.history import History
 from kcluster.core.metadata.image import GROUP_RESOURCE
-from kcluster.model import SHARE_STATE_TOPIC, TopicPartition
 from kcluster.sim.admin import alter_config
 from kcluster.sim.clients import Call, SimClient, Sleep, Step, Task
 from kcluster.sim.group_clients import find_coordinator

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from kcluster.basics.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.check.deletions import NEVER
 from kcluster.check.seen import require
 from kcluster.check.share_deliveries import TIMER_MS, Deliveries, Session
@@ -24,7 +25,6 @@ from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
 from kcluster.core.turn import Disconnected, Event, Received, Request, StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.sim.clients import Call, SimClient, decode_response, request_of
 from kcluster.sim.process import Asked, Process
 from kcluster.sim.watch import Watch, batches_seen

@@ -20,9 +20,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from kcluster.basics.model import (
+    OFFSETS_TOPIC,
+    SHARE_STATE_TOPIC,
+    TRANSACTIONS_TOPIC,
+    TopicPartition,
+)
 from kcluster.check.anomalies import Anomalies, find
 from kcluster.check.history import History
-from kcluster.model import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.sim import options as drawing
 from kcluster.sim.admin import create_topic
 from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, Changes

@@ -13,9 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.history import History
 from kcluster.check.seen import require
-from kcluster.model import TopicPartition
 
 MARK: Final = b"#"
 """Stands before the number in the value of a record."""

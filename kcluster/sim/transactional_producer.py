@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.history import FAIL, OK, UNKNOWN, Sent
 from kcluster.check.seen import require
 from kcluster.check.transaction_rules import Owners
@@ -22,7 +23,6 @@ from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.transaction_errors import FENCED
 from kcluster.client_core.transaction_offsets import GroupMember
 from kcluster.errors import RETRIABLE, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.sim.application import OnResponse
 from kcluster.sim.clients import SimClient, Sleep, Step, Task
 from kcluster.sim.group_clients import Coordinators

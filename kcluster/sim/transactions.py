@@ -13,10 +13,10 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
+from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.check.transaction_rules import Owners
 from kcluster.client_core.coordination import GROUP, TRANSACTION
 from kcluster.core.coordinators.transactions import transaction
-from kcluster.model import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.sim.admin import alter_config
 from kcluster.sim.clients import SimClient, Sleep, Task
 from kcluster.sim.group_clients import Coordinators

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from kcluster.basics.model import READ_COMMITTED, TopicPartition
 from kcluster.check.elections import Elections, ProposedIsr
 from kcluster.check.seen import InvariantViolated, require
 from kcluster.core.broker.repeated_produce import FastProduce
@@ -23,7 +24,6 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Event, Received, Synced
 from kcluster.errors import ErrorCode
-from kcluster.model import READ_COMMITTED, TopicPartition
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.peek import peek
 from kcluster.sim.process import Asked, Process

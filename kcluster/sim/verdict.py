@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.check.history import History
 from kcluster.errors import CorruptLogError
-from kcluster.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.consumer import Consumer
 from kcluster.sim.watch import Watch, record_seen

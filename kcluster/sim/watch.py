@@ -13,6 +13,13 @@ from collections.abc import Callable, Container, Iterator
 from dataclasses import replace
 from typing import Any
 
+from kcluster.basics.model import (
+    COORDINATOR,
+    READ_COMMITTED,
+    ZERO_TOPIC_ID,
+    TopicId,
+    TopicPartition,
+)
 from kcluster.check.deletions import ANY_SIZE, Deletions, passed
 from kcluster.check.invariants import Ledger, Read
 from kcluster.check.producers import producers_of
@@ -25,7 +32,6 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, Received, StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, READ_COMMITTED, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.sim.clients import SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.peek import peek, sound_batches

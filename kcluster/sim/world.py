@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.turn import (
     Append,
     Buffer,
@@ -30,7 +31,6 @@ from kcluster.core.turn import (
     Timer,
     Volume,
 )
-from kcluster.model import SUPERVISOR
 from kcluster.sim.disk import SimDisk, Syncing
 from kcluster.sim.network import Frames, Network
 from kcluster.sim.scheduler import MS, Scheduler, draw

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.history import OK, Sent
 from kcluster.client_core.exchange import ASK_AGAIN, Outgoing
 from kcluster.client_core.producer import Delivery, Failed, ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.sim.application import Application, OnResponse
 from kcluster.sim.clients import TOMBSTONES, SimClient, Sleep, Task
 from kcluster.sim.world import WALL_START_MS

@@ -10,8 +10,8 @@ from typing import Final
 
 import msgspec
 
-from kcluster import clock
-from kcluster.model import TopicPartition, counted, time_text
+from kcluster.basics import clock
+from kcluster.basics.model import TopicPartition, counted, time_text
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 

@@ -19,11 +19,11 @@ from typing import Any, Final, Self
 import msgspec
 import zmq
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.forks import see_fork, watch
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
-from kcluster.forks import see_fork, watch
-from kcluster.limits import LIMITS
-from kcluster.model import COORDINATOR
 from kcluster.wire import bus
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from kcluster.basics.model import address_text
 from kcluster.errors import InvalidInput, NotRunning, UsageError
-from kcluster.model import address_text
 from kcluster.supervisor_client.listeners import OtherListener, local_host
 from kcluster.wire.security import Security
 

@@ -18,8 +18,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import address_text
 from kcluster.errors import InvalidInput
-from kcluster.model import address_text
 
 WILDCARDS: Final = ("0.0.0.0", "::")
 """They stand for all IPv4 addresses of this machine, and for all IPv6 and IPv4 addresses."""

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from kcluster.command_hints import typed
-from kcluster.model import COORDINATOR
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import COORDINATOR
 from kcluster.observe.event_traces import FaultSet, read_as
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
@@ -135,7 +135,7 @@ def lose_records(view: View, partition: PartitionStatus) -> Action:
     name = f"{partition.topic}-{partition.partition}"
 
     def carry_out() -> str:
-        from kcluster.chaos.leader_ahead import kill_leader_ahead  # noqa: PLC0415 - slow
+        from kcluster.tools.chaos.leader_ahead import kill_leader_ahead  # noqa: PLC0415 - slow
 
         texts = kill_leader_ahead(view.name, name).texts
         return texts[min(2, len(texts) - 1)]  # what was lost

@@ -13,8 +13,8 @@ from textual import events
 from textual.app import App, ComposeResult
 from textual.message import Message
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from kcluster.observe.watch import Update
 from kcluster.tui import actions, keys
 from kcluster.tui.canvas import Canvas

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from kcluster.model import COORDINATOR, address_text, counted
+from kcluster.basics.model import COORDINATOR, address_text, counted
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
 from kcluster.tui import figures
 from kcluster.tui.history import Traffic

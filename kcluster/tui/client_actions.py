@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Sequence
 
+from kcluster.basics.command_hints import typed
 from kcluster.client.admin import Admin
-from kcluster.command_hints import typed
 from kcluster.tui.actions import DEFAULT_CLUSTER, TIMEOUT_MS, Action
 from kcluster.tui.view import View
 

@@ -16,16 +16,16 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from kcluster.chaos.plan import LoadPlan, LoadTask
-from kcluster.chaos.published import Figures, PublishedVerdict
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
+from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
+from kcluster.tools.chaos.load.published import Figures, PublishedVerdict
 from kcluster.tui.actions import LOAD, Action
 from kcluster.tui.page import Page
 from kcluster.tui.watch_feed import problem_text
 
 if TYPE_CHECKING:
-    from kcluster.chaos.report import Report
+    from kcluster.tools.chaos.reports.report import Report
 
 T = TypeVar("T")
 
@@ -123,7 +123,9 @@ class LoadFeed(threading.Thread):
         plan = LoadPlan(TOPIC, duration_s=None, rate=500, size=1000, settle_s=20)  # as in LOAD
         command = shlex.join(["kcluster", *LOAD, "--cluster", cluster])
         task = LoadTask(plan, command, cluster)
-        self._worker: Worker[Report] = Worker("load", "kcluster.chaos.load_run.run_load", task)
+        self._worker: Worker[Report] = Worker(
+            "load", "kcluster.tools.chaos.load.run.run_load", task
+        )
         self.pid = self._worker.process.pid
 
     def finish(self) -> None:
@@ -144,7 +146,7 @@ class LoadFeed(threading.Thread):
             self._on_figures(msgspec.convert(self.report, PublishedVerdict, from_attributes=True))
 
     def _show_progress(self, progress: object) -> None:
-        from kcluster.chaos import report  # noqa: PLC0415 - too slow for the start of the TUI
+        from kcluster.tools.chaos.reports import report  # noqa: PLC0415 - too slow for the start of the TUI
 
         if isinstance(progress, report.Figures) and progress.seconds >= self._shown_s + FIGURES_S:
             self._shown_s = progress.seconds

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 
-from kcluster.clock import time_of_day
-from kcluster.quantities import size_text
+from kcluster.basics.clock import time_of_day
+from kcluster.basics.quantities import size_text
 
 NONE = "-"
 

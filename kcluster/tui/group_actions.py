@@ -10,13 +10,13 @@ import signal
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from kcluster.basics.model import TopicPartition, by_topic, counted
+from kcluster.basics.quantities import whole
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import GroupMember
-from kcluster.model import TopicPartition, by_topic, counted
-from kcluster.quantities import whole
 from kcluster.tui.client_actions import client_action, command_line
 from kcluster.tui.dialog import Choice, Field, Form, Menu, confirm
 from kcluster.tui.event_panel import command

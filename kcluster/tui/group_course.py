@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 
 CELL_MS: Final = 5_000
 """The graph of the lag has one bar for this time: its lowest value."""

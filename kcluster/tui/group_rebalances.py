@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kcluster.command_hints import quoted, typed
-from kcluster.model import OFFSETS_TOPIC, counted
+from kcluster.basics.command_hints import quoted, typed
+from kcluster.basics.model import OFFSETS_TOPIC, counted
 from kcluster.observe.local_time import clock
 from kcluster.observe.rebalances import GroupHistory, TextLine, explain_group, is_about, lines_of
-from kcluster.observe.returns import returned_lines
+from kcluster.observe.redeliveries import returned_lines
 from kcluster.tui.lines import Line, clean, labelled
 from kcluster.tui.page_sources import JournalSummary
 from kcluster.tui.partition_why import wrapped

@@ -6,9 +6,9 @@ import textwrap
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from kcluster.basics.model import TopicPartition, counted
 from kcluster.client_core.results import GroupMember
 from kcluster.core.rebalance_texts import range_text, span_text
-from kcluster.model import TopicPartition, counted
 from kcluster.tui import figures
 from kcluster.tui.group_course import CELL_MS, Course
 from kcluster.tui.group_watch import REBALANCES, GroupWatch, WatchedGroup

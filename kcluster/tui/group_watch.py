@@ -16,11 +16,11 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
-from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.group_course import NOBODY_READS, Course, Outlook
 from kcluster.tui.page_sources import PageConnections

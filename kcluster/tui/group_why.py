@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from kcluster.basics.model import TopicPartition, counted, deleted_unread, member_name
 from kcluster.client_core.group_types import KNOWN_TYPES
 from kcluster.client_core.results import GroupMember
-from kcluster.model import TopicPartition, counted, deleted_unread, member_name
 from kcluster.tui import figures
 from kcluster.tui.group_watch import GroupWatch, WatchedGroup
 from kcluster.tui.lines import clean

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 
 
 class Key(NamedTuple):

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Sequence
 
 from rich.cells import chop_cells
 
+from kcluster.basics.model import counted
 from kcluster.client_core.results import Group
-from kcluster.learn.conditions import begins, idle_members, lag_of
-from kcluster.learn.course import Course
-from kcluster.model import counted
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from kcluster.tools.learn.conditions import begins, idle_members, lag_of
+from kcluster.tools.learn.course import Course
 from kcluster.tui import figures
 from kcluster.tui.lines import EMPTY, Line, Row, clean, cut, left, right, width_of
 from kcluster.tui.symbols import Symbols

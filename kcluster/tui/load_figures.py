@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from kcluster.chaos.published import Figures, PublishedLoad, PublishedVerdict
+from kcluster.tools.chaos.load.published import Figures, PublishedLoad, PublishedVerdict
 
 
 @dataclass(slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from kcluster.model import COORDINATOR, counted
+from kcluster.basics.model import COORDINATOR, counted
 from kcluster.observe.held_back_texts import by_transaction
 from kcluster.observe.snapshot import (
     BrokerStatus,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 from kcluster.observe.causes import History, explain
 from kcluster.observe.local_time import clock
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus

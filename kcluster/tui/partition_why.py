@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import textwrap
 
-from kcluster.command_hints import typed
-from kcluster.model import NO_LEADER, counted
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import NO_LEADER, counted
 from kcluster.observe.causes import SOURCES, Change, History
 from kcluster.observe.local_time import clock
 from kcluster.observe.snapshot import PartitionStatus

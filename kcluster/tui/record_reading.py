@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.batch_reader import Fetched, FetchPosition, PartitionFetch, fetch
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.markers import decode_marker
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import BatchHeader, Header, Record, read_sized_parts

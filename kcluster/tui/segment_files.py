@@ -10,9 +10,9 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log.segment import LOG
 from kcluster.errors import RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui import figures
 from kcluster.tui.lines import Line, Row, right

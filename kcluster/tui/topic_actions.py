@@ -11,6 +11,8 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.quantities import whole
 from kcluster.client import trimming
 from kcluster.client.admin import Admin
 from kcluster.client.positions import position
@@ -19,8 +21,6 @@ from kcluster.client_core.places import Place
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError
-from kcluster.model import TopicPartition, counted
-from kcluster.quantities import whole
 from kcluster.supervisor_client.cleanup import clean_up
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect

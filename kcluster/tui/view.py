@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from kcluster.model import COORDINATOR, address_text, process_of_id
+from kcluster.basics.model import COORDINATOR, address_text, process_of_id
 from kcluster.observe.outages import Outages
 from kcluster.observe.snapshot import (
     BrokerStatus,

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.command_hints import typed
+from kcluster.basics.command_hints import typed
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import Update, watch
 from kcluster.processes.journal import last_events
@@ -17,7 +17,7 @@ from kcluster.wire.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.connect import Target
-    from kcluster.external.watch import ExternalWatch
+    from kcluster.observe.remote.watch import ExternalWatch
 
 AGAIN_S = 1.0
 """How often a lost connection is tried again."""
@@ -38,7 +38,7 @@ class WatchFeed(threading.Thread):
         """The last events of the journal. The first update goes on after them."""
         self._watch: ExternalWatch | None = None
         if external is not None:
-            from kcluster.external import watch as kafka  # noqa: PLC0415 - it imports the client
+            from kcluster.observe.remote import watch as kafka  # noqa: PLC0415 - it imports the client
 
             self._watch = kafka.ExternalWatch(external, name)
         else:

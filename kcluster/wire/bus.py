@@ -38,7 +38,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.model import COORDINATOR, SUPERVISOR
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import monitoring
 from kcluster.wire.cleanup import CleanedUp, CleanUp
 from kcluster.wire.clock_moves import ClockMoved, MoveClock

@@ -16,7 +16,7 @@ import struct
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final, TypeVar
 
-from kcluster import model
+from kcluster.basics import model
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.message import decode, encode
 from kcluster.wire.plan import Message, Struct, valid_versions

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from kcluster.model import COORDINATOR, NO_LEADER, OUTPUT_COORDINATOR, SUPERVISOR, output_id
+from kcluster.basics.model import COORDINATOR, NO_LEADER, OUTPUT_COORDINATOR, SUPERVISOR, output_id
 
 NO_BROKER = -1
 """The value of `broker` for an event that is not about one process."""

@@ -15,8 +15,8 @@ from typing import ClassVar, Final, TypeAlias
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, process_of_id
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.model import COORDINATOR, SUPERVISOR, process_of_id
 from kcluster.wire.request_fault import RequestFault
 
 COORDINATOR_NAMES: Final = ("coordinator", "controller")

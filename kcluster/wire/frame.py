@@ -18,8 +18,8 @@ from typing import Any, Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
-from kcluster.limits import LIMITS
 from kcluster.wire import varint
 from kcluster.wire.apis import API_VERSIONS, APIS, CLIENT_APIS, Api, api_of
 from kcluster.wire.encoding import size_of

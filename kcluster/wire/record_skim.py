@@ -17,9 +17,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from kcluster.basics.limits import LIMITS
 from kcluster.config import LONG_MAX
 from kcluster.errors import RemoteProtocolError
-from kcluster.limits import LIMITS
 from kcluster.wire import varint
 from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.compression import Compression, TooLargeError, decompress

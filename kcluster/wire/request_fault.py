@@ -7,8 +7,8 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import ErrorCode, InvalidInput
-from kcluster.model import COORDINATOR
 
 EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOLLOWER"
 DELAY_MAX_MS: Final = 3_600_000

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from kcluster.model import TopicId
+from kcluster.basics.model import TopicId
 from kcluster.wire.share_state_records import ShareSnapshotValue
 
 

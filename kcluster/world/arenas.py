@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import mmap
 
-from kcluster.limits import LIMITS
+from kcluster.basics.limits import LIMITS
 from kcluster.world import platform
 
 POOLED_BUFFERS = 16

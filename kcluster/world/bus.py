@@ -37,9 +37,9 @@ import zmq
 from zmq.backend import Socket as Raw
 from zmq.backend import zmq_poll
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Buffer, Event, Received, Send
-from kcluster.limits import LIMITS
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire.bus import (
     CLIENT_REQUESTS,
     DECODER,

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import zmq
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Buffer, Received
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire.faults import ClientFault, LinkFault, MessageFault
 from kcluster.world.link_faults import LinkFaults
 

@@ -29,8 +29,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import Origin
-from kcluster.limits import LIMITS
 from kcluster.world.epoll_loop import Loop
 from kcluster.world.tls_stream import RECEIVED_BYTES, RECORD_BYTES, TlsStream
 

@@ -34,8 +34,8 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import ConnectionFailed, Disconnected, Event, Origin, Reply
-from kcluster.limits import LIMITS
 from kcluster.wire.faults import ClientFault
 from kcluster.world.acceptor import Acceptor, Bind
 from kcluster.world.arenas import Arenas, Pool

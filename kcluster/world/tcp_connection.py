@@ -22,8 +22,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import Origin, Part, Request, Span
-from kcluster.limits import LIMITS
 from kcluster.world.muting import Muting
 from kcluster.world.rounds import ITERATION_BYTES
 from kcluster.world.socket_stream import FileRange, Parts, Stream

@@ -21,6 +21,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import (
     Core,
     DiskOperation,
@@ -31,7 +32,6 @@ from kcluster.core.turn import (
     World,
     run_turn,
 )
-from kcluster.limits import LIMITS
 from kcluster.world.epoll_loop import Cancellable, Loop
 
 EXIT_BUG = 70

@@ -6,11 +6,11 @@ import socket
 
 import pytest
 
-from kcluster.bench import topic
 from kcluster.client import Admin, ClientSecurity
 from kcluster.client.connect import parse_bootstrap
 from kcluster.client_core import explanation
 from kcluster.errors import TimedOut
+from kcluster.tools.bench import topic
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 from tests.client.authorities import Authority
 from tests.client.secure_broker import SecureBroker, running

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.bench import produce
-from kcluster.bench.compare import Outcome, Target, mb_per_s, ratio
-from kcluster.bench.produce import Load, Round
+from kcluster.tools.bench import produce
+from kcluster.tools.bench.compare import Outcome, Target, mb_per_s, ratio
+from kcluster.tools.bench.produce import Load, Round
 from kcluster.wire.frame import parse_request_header
 from kcluster.wire.message import decode, encode
 from kcluster.wire.messages.produce import (

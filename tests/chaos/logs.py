@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from kcluster.chaos.judge import Judge, Replica, Verdict
-from kcluster.chaos.ledger import OK, Stream
-from kcluster.chaos.replicas import from_files
-from kcluster.chaos.seen import Seen
-from kcluster.chaos.workload import Workload
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
+from kcluster.tools.chaos.judges.records import Judge, Replica, Verdict
+from kcluster.tools.chaos.judges.replicas import from_files
+from kcluster.tools.chaos.load.ledger import OK, Stream
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.workload import Workload
 from kcluster.wire.records import Record, build_batch
 
 TP = TopicPartition("load", 0)

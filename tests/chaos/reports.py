@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.chaos.faults import FAULTS_MAX, Fault
-from kcluster.chaos.findings import FINDINGS_MAX, Finding
-from kcluster.chaos.marks import SLOTS, Mark
-from kcluster.chaos.report import AnomalyReport, Course, LoadSettings, Report
-from kcluster.chaos.samples import INTERVALS_MAX, Samples
-from kcluster.chaos.waits import SHOWN_MAX, Outage, Wait
+from kcluster.tools.chaos.judges.faults import FAULTS_MAX, Fault
+from kcluster.tools.chaos.judges.findings import FINDINGS_MAX, Finding
+from kcluster.tools.chaos.judges.marks import SLOTS, Mark
+from kcluster.tools.chaos.load.samples import INTERVALS_MAX, Samples
+from kcluster.tools.chaos.load.waits import SHOWN_MAX, Outage, Wait
+from kcluster.tools.chaos.reports.report import AnomalyReport, Course, LoadSettings, Report
 from tests.client.made_up_journal import NOON_MS
 
 HOSTILE = "<script>alert(1)</script>\"'&\x00\x1b[31m\u202e]]>"

@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from kcluster.chaos import faults as bounds
-from kcluster.chaos.faults import Fault, effect_ms, faults_during
+from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.model import COORDINATOR
 from kcluster.observe.fault_history import count_struck
+from kcluster.tools.chaos.judges import faults as bounds
+from kcluster.tools.chaos.judges.faults import Fault, effect_ms, faults_during
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
 
 

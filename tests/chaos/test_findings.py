@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kcluster.chaos import findings
-from kcluster.chaos.faults import Fault
-from kcluster.chaos.findings import Finding, ProducerGuarantees
-from kcluster.chaos.verdict import Place, Verdict
 from kcluster.core import traces as t
 from kcluster.observe.process_history import UNKNOWN
+from kcluster.tools.chaos.judges import findings
+from kcluster.tools.chaos.judges.faults import Fault
+from kcluster.tools.chaos.judges.findings import Finding, ProducerGuarantees
+from kcluster.tools.chaos.judges.verdict import Place, Verdict
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
 
 ONE = ProducerGuarantees(1, is_idempotent=False)

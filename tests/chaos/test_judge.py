@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.chaos.judge import is_promised
-from kcluster.chaos.ledger import FAIL, UNKNOWN
-from kcluster.chaos.seen import Seen
-from kcluster.chaos.workload import OTHER, token_of
+from kcluster.tools.chaos.judges.records import is_promised
+from kcluster.tools.chaos.load.ledger import FAIL, UNKNOWN
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.workload import OTHER, token_of
 from tests.chaos.logs import WORKLOAD, in_order, judged, sent, values, write
 
 COUNT = 43

@@ -4,9 +4,9 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.chaos import junit
-from kcluster.chaos.report import AnomalyReport, Report
 from kcluster.cli.verdict import exit_code
+from kcluster.tools.chaos.reports import junit
+from kcluster.tools.chaos.reports.report import AnomalyReport, Report
 from tests.chaos.reports import HOSTILE, largest, lost, small
 
 ALLOWED = small(anomalies={"duplicate": AnomalyReport(3, False, ["an example"], "duplicate")})

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import cast
 
-from kcluster.chaos import kills
-from kcluster.chaos.kills import KillPlan
 from kcluster.core import traces as t
 from kcluster.observe.failover import Failover
 from kcluster.observe.timeline import Timeline
+from kcluster.tools.chaos import kills
+from kcluster.tools.chaos.kills import KillPlan
 from kcluster.wire import control as c
 from tests.client.made_up_journal import MadeUpJournal
 from tests.observe.test_timeline import begun, image

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.chaos.latencies import Latencies
+from kcluster.tools.chaos.load.latencies import Latencies
 
 MS = 1_000_000
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from kcluster.chaos.ledger import FAIL, OK, UNKNOWN, Meter, Stream
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
 
 MS = 1_000_000
 

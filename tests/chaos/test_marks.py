@@ -1,8 +1,8 @@
 from __future__ import annotations
 
-from kcluster.chaos.findings import Finding
-from kcluster.chaos.marks import marks_of
 from kcluster.core import traces as t
+from kcluster.tools.chaos.judges.findings import Finding
+from kcluster.tools.chaos.judges.marks import marks_of
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal
 
 

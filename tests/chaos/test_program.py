@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from kcluster.chaos import program
+from kcluster.tools.chaos.scenarios import program
 
 
 @pytest.mark.parametrize("trap", ["", "trap '' TERM;"])

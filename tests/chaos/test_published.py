@@ -10,8 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.chaos import published
-from kcluster.chaos.published import Figures, Publication, PublishedLoad, PublishedVerdict, loads_of
+from kcluster.tools.chaos.load import published
+from kcluster.tools.chaos.load.published import (
+    Figures,
+    Publication,
+    PublishedLoad,
+    PublishedVerdict,
+    loads_of,
+)
 
 FIGURES = Figures(1.0, 1_000, 0, 0, 3.5, 9.0, 12.0)
 
@@ -52,7 +58,7 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
     logs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     code = (
-        "from kcluster.chaos.published import *\n"
+        "from kcluster.tools.chaos.load.published import *\n"
         f"Publication('dev', 'a1', '', 't', lambda: ())._write('running', {FIGURES})\n"
         "print(flush=True)\n"
         "input()"

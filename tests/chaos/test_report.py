@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.chaos.judge import Verdict
-from kcluster.chaos.ledger import Meter
-from kcluster.chaos.report import LoadSettings, ReplicaReport, Report, make_report
 from kcluster.cli.verdict import exit_code
+from kcluster.tools.chaos.judges.records import Verdict
+from kcluster.tools.chaos.load.ledger import Meter
+from kcluster.tools.chaos.reports.report import LoadSettings, ReplicaReport, Report, make_report
 
 
 def report(

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.chaos.samples import INTERVAL_MS, Sampler
+from kcluster.tools.chaos.load.samples import INTERVAL_MS, Sampler
 
 MS = 1_000_000
 

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.chaos.share_group import ShareGroup
+from kcluster.basics.model import TopicPartition
 from kcluster.client.connect import Target
 from kcluster.client_core.share_operations import Start
-from kcluster.model import TopicPartition
+from kcluster.tools.chaos.load.share_group import ShareGroup
 
 
 @pytest.mark.parametrize(

@@ -7,14 +7,14 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.chaos import junit, page, wording
-from kcluster.chaos.deliveries import Deliveries
-from kcluster.chaos.ledger import Meter
-from kcluster.chaos.report import Report, ShareCounts, make_report
-from kcluster.chaos.share_judge import Log, check, is_always_released
-from kcluster.chaos.verdict import Verdict
-from kcluster.chaos.workload import EMPTY, OTHER
 from kcluster.cli.verdict import exit_code
+from kcluster.tools.chaos.judges.share_groups import Log, check, is_always_released
+from kcluster.tools.chaos.judges.verdict import Verdict
+from kcluster.tools.chaos.load.deliveries import Deliveries
+from kcluster.tools.chaos.load.ledger import Meter
+from kcluster.tools.chaos.load.workload import EMPTY, OTHER
+from kcluster.tools.chaos.reports import html_page, junit, wording
+from kcluster.tools.chaos.reports.report import Report, ShareCounts, make_report
 from tests.chaos.reports import small
 
 ORDINARY, POISON = 104, 107
@@ -141,7 +141,7 @@ def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -
     report = History(without=ORDINARY).report(Log(TOKENS, 0, ORDINARY))
     assert (exit_code(report), report.share) == (10, ShareCounts(3, 9, unfinished=1))
     assert "not every record" in wording.conclusion(report)
-    assert "<dt>unfinished</dt><dd>1" in page.document(report)
+    assert "<dt>unfinished</dt><dd>1" in html_page.document(report)
 
 
 @pytest.mark.parametrize(

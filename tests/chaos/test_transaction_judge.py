@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.chaos import transaction_judge
-from kcluster.chaos.judge import LOST, Verdict
-from kcluster.chaos.ledger import OK, UNKNOWN
-from kcluster.chaos.seen import Seen
-from kcluster.chaos.transaction_judge import ABORTED, History, Reading
-from kcluster.chaos.workload import Workload, token_of
+from kcluster.tools.chaos.judges import transactions as transaction_judge
+from kcluster.tools.chaos.judges.records import LOST, Verdict
+from kcluster.tools.chaos.judges.transactions import ABORTED, History, Reading
+from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.workload import Workload, token_of
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.records import TRANSACTIONAL, Record, build_batch, patch
 from tests.chaos.logs import judged, sent, values

@@ -9,14 +9,14 @@ from contextlib import contextmanager
 
 import pytest
 
-from kcluster.chaos import transaction_writer
-from kcluster.chaos.ledger import OK, UNKNOWN, Meter, Stream
-from kcluster.chaos.transaction_judge import ABORTED
-from kcluster.chaos.transaction_writer import TransactionWriter
-from kcluster.chaos.workload import Workload
 from kcluster.client.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
+from kcluster.tools.chaos.judges.transactions import ABORTED
+from kcluster.tools.chaos.load import transaction_writer
+from kcluster.tools.chaos.load.ledger import OK, UNKNOWN, Meter, Stream
+from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
+from kcluster.tools.chaos.load.workload import Workload
 
 
 class Client:

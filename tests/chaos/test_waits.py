@@ -1,7 +1,7 @@
 from __future__ import annotations
 
-from kcluster.chaos import waits as bounds
-from kcluster.chaos.waits import ReaderWaits, Wait, Waits
+from kcluster.tools.chaos.load import waits as bounds
+from kcluster.tools.chaos.load.waits import ReaderWaits, Wait, Waits
 
 
 def test_time_without_service_in_several_partitions_counts_once() -> None:

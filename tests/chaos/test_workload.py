@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.chaos.workload import (
+from kcluster.client_core.partitioner import partition_of_key
+from kcluster.tools.chaos.load.workload import (
     FOREIGN,
     OTHER,
     VALUE_BYTES_MIN,
@@ -11,7 +12,6 @@ from kcluster.chaos.workload import (
     stream_of,
     token_of,
 )
-from kcluster.client_core.partitioner import partition_of_key
 
 WORKLOAD = Workload("c0ffee00", "load", 6, 3, 100)
 

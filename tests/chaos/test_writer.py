@@ -2,13 +2,13 @@ from __future__ import annotations
 
 import threading
 
-from kcluster.chaos.ledger import FAIL, OK, UNKNOWN, Meter, Stream
-from kcluster.chaos.workload import Workload
-from kcluster.chaos.writer import Writer
+from kcluster.basics.model import TopicPartition
 from kcluster.client.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
+from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.load.writer import Writer
 
 
 class Sends:

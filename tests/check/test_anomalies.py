@@ -2,9 +2,9 @@
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.anomalies import find
 from kcluster.check.history import FAIL, OK, UNKNOWN, History, Sent
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.anomalies import find
 from kcluster.check.compacted import CompactedTruth
 from kcluster.check.history import OK, History, Sent
 from kcluster.check.seen import BatchSeen, InvariantViolated, RecordSeen
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("t", 0)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.deletions import Deletions, passed
 from kcluster.check.seen import BatchSeen, InvariantViolated, ReplicaSeen
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
 BATCHES = [BatchSeen(at, at, 0, 0, max_timestamp=1_000 + at) for at in range(10)]

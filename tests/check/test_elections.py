@@ -2,10 +2,10 @@
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.elections import CREATE_WAIT_MS, Elections, ProposedIsr
 from kcluster.check.seen import InvariantViolated
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
 

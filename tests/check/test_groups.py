@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import GroupHistory, find
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
 GROUP_PARTITION = ("g", TP)

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.invariants import Ledger
 from kcluster.check.seen import BatchSeen, InvariantViolated, Position, ReplicaSeen
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
 ID = bytes(16)

@@ -3,8 +3,8 @@ it yet."""
 
 from __future__ import annotations
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import GroupHistory, find
-from kcluster.model import TopicPartition
 
 TP = TopicPartition("orders", 0)
 GROUP_PARTITION = ("g", TP)

@@ -2,9 +2,9 @@
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.producers import batch_committed, log_opened, producers_of
 from kcluster.check.seen import BatchSeen, InvariantViolated, ProducerSeen, ReplicaSeen
-from kcluster.model import TopicPartition
 from kcluster.wire.records import CONTROL, TRANSACTIONAL, Record, build_batch, read_header
 
 

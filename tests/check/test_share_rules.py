@@ -4,12 +4,12 @@ import itertools
 
 import pytest
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.check.deletions import Deletions
 from kcluster.check.partition import PartitionTruth
 from kcluster.check.seen import BatchSeen, InvariantViolated
 from kcluster.check.share_deliveries import Deliveries, Session
 from kcluster.check.share_states import ShareState, Terms
-from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.share_commands import ShareKey
 from kcluster.wire.share_state_records import ShareSnapshotValue, StateBatch

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.seen import BatchSeen, InvariantViolated, RecordSeen, ReplicaSeen
 from kcluster.check.transaction_rules import (
     Aborted,
@@ -15,7 +16,6 @@ from kcluster.check.transaction_rules import (
 )
 from kcluster.core.coordinators.transactions.records import record, tombstone
 from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
-from kcluster.model import TopicPartition
 from kcluster.wire.markers import Marker
 from kcluster.wire.records import CONTROL, TRANSACTIONAL
 

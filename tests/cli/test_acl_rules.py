@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.cli import acl, acl_rules
 from kcluster.cli.acl_rules import Chosen, principal, resource_of
 from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
-from kcluster.limits import LIMITS
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
 from tests.core.metadata import test_acls
 

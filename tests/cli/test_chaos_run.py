@@ -9,10 +9,10 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.chaos import junit, page
-from kcluster.chaos.report import Report, with_faults
-from kcluster.chaos.scenario_run import with_program
 from kcluster.cli.verdict import VerdictFormat, exit_code, show
+from kcluster.tools.chaos.reports import html_page, junit
+from kcluster.tools.chaos.reports.report import Report, with_faults
+from kcluster.tools.chaos.scenarios.run import with_program
 from tests.chaos.reports import lost, small
 
 
@@ -28,7 +28,7 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
     assert (exit_code(report), report.program_exit_code) == (11, 3)
     assert report.notes == ["the program ended with exit code 3"]
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
-    assert 'exit code of the program</dt><dd class="bad">3' in page.document(report)
+    assert 'exit code of the program</dt><dd class="bad">3' in html_page.document(report)
     show(report, VerdictFormat.TABLE)
     assert "ended with exit code 3" in capsys.readouterr().out, "--quiet would hide a note"
 
@@ -83,4 +83,4 @@ def test_damage_in_a_topic_of_the_program_is_part_of_the_verdict() -> None:
     report = with_program(small(), 0, ["theirs"], ["theirs-0 on broker 2: bad CRC"])
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert failed_cases(report) == ["replicas do not differ"]
-    assert "theirs-0 on broker 2: bad CRC" in page.document(report)
+    assert "theirs-0 on broker 2: bad CRC" in html_page.document(report)

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
 from kcluster.cli.completion import SCRIPTS, Shell
-from kcluster.command_hints import COMMANDS
 from kcluster.core.traces import GroupDeleted
 from kcluster.processes.snapshot_files import Snapshot, complete, copy_cluster
 from kcluster.processes.workdir import Workdir

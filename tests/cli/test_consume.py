@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli.consume import _line_format
 from kcluster.cli.reading import Isolation, Reading
 from kcluster.client_core.consumer import ConsumerRecord, From
-from kcluster.files import record_template
-from kcluster.model import TopicPartition
+from kcluster.observe.files import record_template
 from kcluster.wire.records import Record
 from tests.commands import kcluster
 

@@ -10,8 +10,8 @@ import pytest
 
 from kcluster.cli import defaults
 from kcluster.errors import UsageError
-from kcluster.files import encodings
-from kcluster.files.encodings import BINARY, LineReader
+from kcluster.observe.files import encodings
+from kcluster.observe.files.encodings import BINARY, LineReader
 
 TEXT = "naïve\tcafé\nzweite Zeile\n\nlast"
 LINES = [line.encode() for line in TEXT.split("\n")]

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 from kcluster.cli import main, registry
 from tests.pages import PAGES, blocks
 

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli.jsonl import Input, parsed
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
-from kcluster.files import record_template
-from kcluster.files.record_json import json_line
-from kcluster.model import TopicPartition
+from kcluster.observe.files import record_template
+from kcluster.observe.files.record_json import json_line
 from kcluster.wire.records import Header, Record
 
 KINDS: list[tuple[bytes | None, bytes | None, list[Header]]] = [

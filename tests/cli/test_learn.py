@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main
-from kcluster.learn import progress
-from kcluster.learn.progress import Progress
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.progress import Progress
 
 
 @pytest.fixture(autouse=True)

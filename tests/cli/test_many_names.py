@@ -9,10 +9,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli import kafka, topic
 from kcluster.client_core import operations
 from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import delete_topics as dt
 from tests.client_core.test_admin import AdministeredLists, run
 

@@ -48,7 +48,7 @@ def run(tmp_path: Path, config_home: Path, monkeypatch: pytest.MonkeyPatch) -> R
         raise UsageError("the test ends the command here", "", "")
 
     monkeypatch.setattr(Target, "reach", stop)
-    monkeypatch.setattr("kcluster.copying.run.Copy", lambda a, b, _: stop(a.brokers, b.brokers))
+    monkeypatch.setattr("kcluster.tools.copy.run.Copy", lambda a, b, _: stop(a.brokers, b.brokers))
     monkeypatch.setattr("kcluster.registry.client.local_registry", lambda _: None)
 
     def run(line: str, project: str = "", user: str = "", **variables: str) -> list[str]:

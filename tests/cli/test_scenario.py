@@ -8,8 +8,15 @@ from typing import Any
 
 import pytest
 
-from kcluster.chaos.scenario import chosen_ms, fill_in, find, is_reached, read, shipped
 from kcluster.errors import UsageError
+from kcluster.tools.chaos.scenarios.scenario import (
+    chosen_ms,
+    fill_in,
+    find,
+    is_reached,
+    read,
+    shipped,
+)
 
 TOPIC = "checked"
 STEP = '[[steps]]\nat = "1s"\nrun = "heal"\n'

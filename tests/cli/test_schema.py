@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli import jsonl, main, output, produce
 from kcluster.cli.schema_records import Decoder, encoding_parser
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
-from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
 from tests.cli.test_changes import answer
 from tests.client.secure_broker import SecureBroker

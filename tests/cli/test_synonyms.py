@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.command_hints import SYNONYMS
+from kcluster.basics.model import COORDINATOR
 from kcluster.cli import changes, main
 from kcluster.cli.options import process_ids
-from kcluster.command_hints import SYNONYMS
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from tests.cli.test_help import ALL
 
 

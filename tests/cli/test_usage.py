@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import ahead, main, output
 from kcluster.cli.options import broker_ids, milliseconds, settings
-from kcluster.command_hints import COMMANDS
 from kcluster.errors import UsageError
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.model import COORDINATOR
 from kcluster.processes.chronicle import EventRecorder, Fields
 from kcluster.wire.events import NO_BROKER, ClusterEvent
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
 from kcluster.client.driver import Arrived
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.apis import CLIENT_APIS
 from kcluster.wire.frame import response_frame
 from kcluster.wire.message import decode, encode_parts

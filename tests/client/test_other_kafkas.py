@@ -8,10 +8,10 @@ from contextlib import nullcontext
 import pytest
 from typer.testing import CliRunner
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli import group, kafka, offsets
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from tests.client.other_kafka import KAFKA_2_8, OtherKafka
 from tests.client_core.test_group_operations import ORDERS_0
 

@@ -12,9 +12,9 @@ import zlib
 from dataclasses import dataclass, field
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange, Outgoing, broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.message import decode, encode
 from kcluster.wire.messages import fetch, init_producer_id, list_offsets, metadata, produce
 from kcluster.wire.records import Record, build_batch, patch, read_header, read_records

@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange, Outgoing, broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.message import decode, encode
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import heartbeat as hb

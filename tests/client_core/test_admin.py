@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import AdminCore, Operation, Pause, Running
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import create_topics, find_coordinator, metadata
 from kcluster.wire.records import Record
 from tests.client_core.cluster_of_lists import BROKERS, ClusterOfLists

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import assign_ranges, assign_sticky
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import Subscription
 
 

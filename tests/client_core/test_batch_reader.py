@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.batch_reader import (
     BatchReader,
     Fetched,
@@ -13,7 +14,6 @@ from kcluster.client_core.batch_reader import (
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
 from kcluster.wire.records import TRANSACTIONAL, Record, build_batch, patch

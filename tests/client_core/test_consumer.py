@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.places import Progress
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record, build_batch, crc_of

@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 import pytest
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.membership import MembershipSettings, State
 from kcluster.client_core.topic_view import Leader, TopicView
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.messages import consumer_group_heartbeat as h
 
 ORDERS = TopicId(b"o" * 16)

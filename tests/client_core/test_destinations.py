@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.producer import ProducerCore
-from kcluster.model import NO_LEADER, TopicPartition
 from tests.client_core.cluster_of_lists import ClusterOfLists
 from tests.client_core.producing import finish, producer, send
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import NO_LEADER
 from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.model import NO_LEADER
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
     MetadataResponse,

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import operations
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, From, Place
@@ -14,7 +15,6 @@ from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.explanation import Explanation
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.message import Message
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import list_offsets as lo

@@ -8,13 +8,13 @@ from collections.abc import Callable
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import MembershipSettings, State
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.model import TopicPartition
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.leave_group import LeaveGroupRequest

@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import consumer_group_describe as cd
 from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import describe_groups as de

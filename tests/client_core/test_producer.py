@@ -4,10 +4,10 @@ import random
 
 import pytest
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.client_core.producer import Delivered, Failed
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.messages.metadata import MetadataRequest
 from kcluster.wire.messages.produce import ProduceRequest

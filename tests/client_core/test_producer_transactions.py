@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer import ProducerSettings
@@ -17,7 +18,6 @@ from kcluster.errors import (
     TransactionAborted,
     UsageError,
 )
-from kcluster.model import TopicPartition
 from tests.client_core.transactional import ORDERS, Producer
 from tests.client_core.transactions_of_lists import TransactionsOfLists
 from tests.seeds import quick_first

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import FOR_COMMANDS, QUOTA_MS
 from kcluster.client_core import group_operations, replica_operations, share_operations
 from kcluster.client_core import operations as ops
@@ -15,7 +16,6 @@ from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.explanation import Explanation
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import alter_client_quotas as aq
 from kcluster.wire.messages import alter_partition_reassignments as ar
 from kcluster.wire.messages import alter_share_group_offsets as ao

@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import ASSIGNORS
 from kcluster.client_core.consumer import From, Place
-from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.consumer_protocol import Subscription
 from kcluster.wire.messages.list_offsets import ListOffsetsRequest

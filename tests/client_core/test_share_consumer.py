@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.exchange import Exchange, Outgoing
 from kcluster.client_core.explanation import Explanation
 from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import Acquired
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.error_answers import refusal
 from kcluster.wire.messages import share_acknowledge as sa
 from kcluster.wire.messages import share_fetch as sf

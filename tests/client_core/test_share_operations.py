@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import group_operations as ops
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import alter_share_group_offsets as ao
 from kcluster.wire.messages import consumer_group_describe as cd
 from kcluster.wire.messages import delete_share_group_offsets as do

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.client_core import transaction_operations as txn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.wire.messages import describe_producers as dp
 from kcluster.wire.messages import describe_transactions as dt
 from kcluster.wire.messages import init_producer_id as ip

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from random import Random
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.transaction_offsets import GroupMember
-from kcluster.model import TopicPartition
 from tests.client_core.transactions_of_lists import TransactionsOfLists
 
 ORDERS = TopicPartition("orders", 0)

@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
+from kcluster.basics.model import topic_id_text
 from kcluster.client import Admin
 from kcluster.errors import ErrorCode
-from kcluster.model import topic_id_text
 from kcluster.wire.apis import APIS
 from kcluster.wire.message import Struct
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData

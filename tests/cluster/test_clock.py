@@ -12,8 +12,8 @@ from collections.abc import Iterator
 import pytest
 
 from kcluster import Cluster
+from kcluster.basics.model import TopicPartition
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
-from kcluster.model import TopicPartition
 from tests import commands
 
 pytestmark = pytest.mark.live

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.copying.masks import Masks
-from kcluster.copying.pseudonyms import SECRET_VARIABLE
 from kcluster.registry.client import RegistryClient
+from kcluster.tools.copy.masks.masking import Masks
+from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE
 from tests.copying.test_masks import SECRET, Read
 
 

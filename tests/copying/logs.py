@@ -6,21 +6,21 @@ from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any, cast
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core import partition_apis as q
 from kcluster.client_core.admin import AdminCore, Future, Operation, Stopped
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.shared_requests import PRODUCE_BYTES, SharedRequests
 from kcluster.client_core.side_by_side import Semaphore, together
-from kcluster.copying.beginning import begin
-from kcluster.copying.comparison import Comparison
-from kcluster.copying.pairs import LOAD, SAVE
-from kcluster.copying.partition import PartitionCopy
-from kcluster.copying.records import TURNS
-from kcluster.copying.task import TopicTask
-from kcluster.copying.translation import translate
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
+from kcluster.tools.copy.beginning import begin
+from kcluster.tools.copy.checkpoints import LOAD, SAVE
+from kcluster.tools.copy.comparison import Comparison
+from kcluster.tools.copy.partition import PartitionCopy
+from kcluster.tools.copy.records import TURNS
+from kcluster.tools.copy.task import TopicTask
+from kcluster.tools.copy.translation import translate
 from kcluster.wire.compression import Compression
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData

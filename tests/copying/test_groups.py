@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.copying import groups
-from kcluster.copying.groups import GroupResult
+from kcluster.basics.model import TopicPartition
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
+from kcluster.tools.copy import groups
+from kcluster.tools.copy.groups import GroupResult
 from tests.client.other_kafka import KAFKA_2_8, OtherKafka
 
 FIRST, SECOND = TopicPartition("orders", 0), TopicPartition("orders", 1)

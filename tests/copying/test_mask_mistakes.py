@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from kcluster.copying.masks import Doubt, Masks
 from kcluster.errors import UsageError
 from kcluster.registry import values
 from kcluster.registry.client import Entry
-from kcluster.schemas.schema import SchemaType
+from kcluster.registry.formats.schema import SchemaType
+from kcluster.tools.copy.masks.masking import Doubt, Masks
 from kcluster.wire.records import Record
 from tests.copying.test_masks import ANN, Read, in_json, masked
 from tests.copying.test_schemas import Direct

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from kcluster.errors import UsageError
 from kcluster.registry import values
 from kcluster.registry.client import Entry
-from kcluster.schemas.schema import SchemaType
+from kcluster.registry.formats.schema import SchemaType
 from kcluster.wire.records import Record
 from tests.copying.test_masks import Read, masked
 from tests.copying.test_schemas import Direct

@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from kcluster.copying.masks import Masks
-from kcluster.copying.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
 from kcluster.errors import UsageError
 from kcluster.registry import values
 from kcluster.registry.client import Entry
-from kcluster.schemas.schema import SchemaType
+from kcluster.registry.formats.schema import SchemaType
+from kcluster.tools.copy.masks.masking import Masks
+from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
 from kcluster.wire.records import Record
 from tests.copying.test_schemas import Direct
 from tests.registry.served import record

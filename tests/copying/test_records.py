@@ -11,12 +11,12 @@ import msgspec
 import pytest
 
 from kcluster.client_core import partition_apis as apis
-from kcluster.copying import comparison, packing
-from kcluster.copying.pairs import PAIRS_MAX, Origin, Pairs
-from kcluster.copying.partition import TRANSACTION_WAIT_MS
-from kcluster.copying.records import TURNS
-from kcluster.copying.task import Selection, TopicTask
 from kcluster.errors import ErrorCode, UsageError
+from kcluster.tools.copy import comparison, packing
+from kcluster.tools.copy.checkpoints import PAIRS_MAX, Origin, Pairs
+from kcluster.tools.copy.partition import TRANSACTION_WAIT_MS
+from kcluster.tools.copy.records import TURNS
+from kcluster.tools.copy.task import Selection, TopicTask
 from kcluster.wire.compression import Compression
 from kcluster.wire.messages.produce import PartitionProduceResponse
 from kcluster.wire.records import HEADER_BYTES, Record, build_batch, read_header, stamp

@@ -10,11 +10,11 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from kcluster.copying.schemas import SchemaCopy
 from kcluster.errors import UsageError
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, T
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.records import Version, entry_of
+from kcluster.tools.copy.schemas import SchemaCopy
 from tests.registry.in_memory import InMemory, answer_to
 from tests.registry.served import record
 

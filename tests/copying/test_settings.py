@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kcluster.client_core.results import Config
-from kcluster.copying import settings
-from kcluster.copying.topics import _refused
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.tools.copy import settings
+from kcluster.tools.copy.topics import _refused
 
 DEFAULTS = settings.OPEN | {
     "retention.ms": "604800000",

@@ -9,10 +9,10 @@ import pytest
 
 from kcluster.client_core.admin import Pause
 from kcluster.client_core.results import Config, Offset, Partition, Topic
-from kcluster.copying import settings
-from kcluster.copying.request import Request
-from kcluster.copying.topics import Topics
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.tools.copy import settings
+from kcluster.tools.copy.request import Request
+from kcluster.tools.copy.topics import Topics
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import incremental_alter_configs as ac

@@ -1,1 +1,1 @@
-"""Tests of `kcluster.external`."""
+"""Tests of `kcluster.observe.remote`."""

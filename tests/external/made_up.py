@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from typing import Any
 from unittest import mock
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.connect import Target
 from kcluster.client.driver import Arrived, Driver, Lost
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.external.watch import ExternalWatch
-from kcluster.model import TopicPartition
+from kcluster.observe.remote.watch import ExternalWatch
 from kcluster.observe.watch import Update
 from kcluster.wire.apis import APIS
 from kcluster.wire.consumer_protocol import encode_assignment
@@ -126,7 +126,7 @@ class MadeUpKafka:
             def now_ms(self) -> int:
                 return kafka.now_ms
 
-        with mock.patch("kcluster.external.watch.Driver", Timed):
+        with mock.patch("kcluster.observe.remote.watch.Driver", Timed):
             return ExternalWatch(Target(self), "made-up")
 
     def run(self, watch: ExternalWatch, seconds: float) -> Update:

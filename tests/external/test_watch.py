@@ -7,8 +7,8 @@ import copy
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.external import groups, layout, offsets
 from kcluster.observe.held_back import HeldBack
+from kcluster.observe.remote import groups, offsets, topology
 from kcluster.observe.snapshot import ClusterSnapshot, ExternalStatus
 from kcluster.observe.watch import Update
 from tests.external.made_up import Group, MadeUpKafka
@@ -177,7 +177,7 @@ def test_differences_between_looks_are_events() -> None:
 
 
 def test_one_look_tells_a_bounded_number_of_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(layout, "CHANGES_MAX", 2)
+    monkeypatch.setattr(topology, "CHANGES_MAX", 2)
     kafka = MadeUpKafka(partitions=5)
     watch = kafka.watch()
     for number in range(5):

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.transactions.transaction import State
 from kcluster.core.log import checkpoints
 from kcluster.core.log.index import OffsetIndex, TimeIndex
@@ -18,10 +19,9 @@ from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.segments import encode_batch
 from kcluster.core.metadata.snapshot import encode_snapshot
-from kcluster.files.dump import NAMES, Fact, dump, kind_of
-from kcluster.files.dump_log import Flaw, Remark
-from kcluster.files.segments import partitions_of, read_segments
-from kcluster.model import TopicPartition
+from kcluster.observe.files.dump import NAMES, Fact, dump, kind_of
+from kcluster.observe.files.dump_log import Flaw, Remark
+from kcluster.observe.files.segments import partitions_of, read_segments
 from kcluster.wire import share_state_records, transaction_records
 from kcluster.wire.compression import Compression
 from kcluster.wire.group_records import OffsetCommitKey, OffsetCommitValue, encode_key, encode_value

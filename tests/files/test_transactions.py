@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata
-from kcluster.files.checked_replica import CheckedReplica
-from kcluster.files.dump import AbortedEntry, TransactionalProducer, dump
-from kcluster.files.dump_log import Batch
-from kcluster.files.verify import _compare_records
-from kcluster.files.verify_log import check_log
+from kcluster.observe.files.checked_replica import CheckedReplica
+from kcluster.observe.files.dump import AbortedEntry, TransactionalProducer, dump
+from kcluster.observe.files.dump_log import Batch
+from kcluster.observe.files.verify import _compare_records
+from kcluster.observe.files.verify_log import check_log
 from tests.core.log.bench import DIRECTORY, TP, Bench
 from tests.core.log.compacting import compact, compacted_config
 from tests.core.log.transacting import end, transactional

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.records import ConfigChanged, PartitionChanged, TopicCreated
-from kcluster.files.checked_replica import CheckedReplica
-from kcluster.files.verify import RECHECKS, Cluster, ReplicaStates, _compare_records, verify
-from kcluster.model import TopicPartition
+from kcluster.observe.files.checked_replica import CheckedReplica
+from kcluster.observe.files.verify import RECHECKS, Cluster, ReplicaStates, _compare_records, verify
 from kcluster.wire.records import Record, build_batch, crc_of
 
 TOPIC_ID = bytes(range(16))

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.offsets import Committed
 from kcluster.core.coordinators.groups.records import offset_record
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
@@ -19,7 +20,6 @@ from kcluster.core.log.partition_metadata import format_metadata
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.segments import encode_batch
-from kcluster.model import TopicPartition
 from kcluster.wire import bus, consumer_protocol, control, group_records, monitoring
 from kcluster.wire.apis import APIS
 from kcluster.wire.compression import Compression, compress

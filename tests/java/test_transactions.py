@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 from tests.java import tools
 from tests.live.conftest import LiveCluster
 from tests.live.hanging import write_hanging_transaction

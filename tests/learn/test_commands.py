@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from kcluster.learn import commands as c
-from kcluster.learn.commands import Commands
-from kcluster.learn.conditions import Ended, Printed
+from kcluster.tools.learn import commands as c
+from kcluster.tools.learn.commands import Commands
+from kcluster.tools.learn.conditions import Ended, Printed
 
 WAIT_S = 30
 

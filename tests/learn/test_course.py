@@ -8,12 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import Group, GroupMember, GroupOffset
-from kcluster.learn.conditions import Did, Ended, Printed
-from kcluster.learn.course import Course, Noticed
-from kcluster.learn.files import read
-from kcluster.learn.progress import Progress
-from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -22,6 +18,10 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
+from kcluster.tools.learn.conditions import Did, Ended, Printed
+from kcluster.tools.learn.course import Course, Noticed
+from kcluster.tools.learn.files import read
+from kcluster.tools.learn.progress import Progress
 from kcluster.wire.events import ClusterEvent
 
 TOPIC = "learn-first"

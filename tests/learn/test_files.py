@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.learn.commands import HOLD, KILL
-from kcluster.learn.conditions import KINDS
-from kcluster.learn.figures import OF_COMMAND, OF_GROUP, OF_PARTITION
-from kcluster.learn.files import SHIPPED, read, read_all, shipped
-from kcluster.learn.lesson import CheckedLesson, Lesson, Step
+from kcluster.tools.learn.commands import HOLD, KILL
+from kcluster.tools.learn.conditions import KINDS
+from kcluster.tools.learn.figures import OF_COMMAND, OF_GROUP, OF_PARTITION
+from kcluster.tools.learn.files import SHIPPED, read, read_all, shipped
+from kcluster.tools.learn.lesson import CheckedLesson, Lesson, Step
 from tests.cli.test_help import parse
 from tests.pages import DOCS, blocks
 

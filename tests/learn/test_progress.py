@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.learn import progress
-from kcluster.learn.progress import Progress
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.progress import Progress
 
 
 def test_progress_is_the_same_after_it_was_stored(tmp_path: Path) -> None:

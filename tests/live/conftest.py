@@ -17,16 +17,16 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.observe.composing import request_snapshot
+from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.launch import MODULE, Launch
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
-from tests.live.bus_requests import any_broker
 from kcluster.wire import bus
 from kcluster.wire import control as c
 from kcluster.wire.messages import create_topics
 from tests.live import killing
+from tests.live.bus_requests import any_broker
 from tests.live.killing import Brokers, KclusterBrokers, PeerBrokers
 
 HEALTHY_S = 30

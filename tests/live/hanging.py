@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
-from kcluster.model import TopicPartition
 from kcluster.wire.messages import produce
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from kcluster.wire.records import TRANSACTIONAL, Record, build_batch

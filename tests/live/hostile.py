@@ -23,11 +23,11 @@ from typing import Any, Final
 
 import psutil
 
-from kcluster.bench import topic as topics
-from kcluster.bench.connection import Address
 from kcluster.client import Admin
 from kcluster.client.connect import parse_bootstrap
 from kcluster.errors import KclusterError
+from kcluster.tools.bench import topic as topics
+from kcluster.tools.bench.connection import Address
 from kcluster.wire.messages.create_topics import (
     CreatableReplicaAssignment,
     CreatableTopic,

@@ -20,10 +20,10 @@ from typing import Protocol
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from kcluster.bench.connection import Address
 from kcluster.client.connect import parse_bootstrap
 from kcluster.errors import KclusterError
 from kcluster.supervisor_client.control import ControlClient
+from kcluster.tools.bench.connection import Address
 from kcluster.wire import control as c
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_topics import (

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import time
 
-from kcluster.learn.course import Course, Noticed
-from kcluster.learn.files import ENGLISH, SHIPPED, read_all
-from kcluster.learn.progress import Progress
-from kcluster.learn.session import Session
+from kcluster.tools.learn.course import Course, Noticed
+from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
+from kcluster.tools.learn.progress import Progress
+from kcluster.tools.learn.session import Session
 
 
 class Learner(Session):

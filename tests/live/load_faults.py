@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 import time
 
-from kcluster.chaos.load import Load
 from kcluster.supervisor_client.control import ControlClient
+from kcluster.tools.chaos.load.load import Load
 from kcluster.wire import control as c
 from tests.live import killing
 

@@ -10,8 +10,8 @@ from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Failed, ProducerSettings
 from kcluster.supervisor_client.control import BusClient
-from tests.live.bus_requests import any_broker
 from kcluster.wire.messages import elect_leaders
+from tests.live.bus_requests import any_broker
 from tests.live.conftest import LiveCluster
 
 SEGMENT_BYTES = 1 << 20

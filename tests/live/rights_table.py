@@ -19,9 +19,9 @@ from typing import Any, Final
 
 import msgspec
 
+from kcluster.basics.model import TopicId
 from kcluster.core.broker.permitted_operations import NOT_ASKED
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId
 from kcluster.wire.acl import (
     CLUSTER_NAME,
     OPERATIONS,

@@ -35,7 +35,7 @@ from kafka.admin import ConfigResource as PythonResource
 from kafka.admin import ConfigResourceType, KafkaAdminClient, UpdateFeatureType
 from kafka.errors import InvalidUpdateVersionError
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from tests.live import killing
 from tests.live.conftest import LiveCluster
 

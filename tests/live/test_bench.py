@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.bench.compare import Target
-from kcluster.bench.workloads import compare, workloads
 from kcluster.client.connect import parse_bootstrap
+from kcluster.tools.bench.compare import Target
+from kcluster.tools.bench.workloads import compare, workloads
 from tests.live.conftest import LiveCluster
 
 pytestmark = pytest.mark.live

@@ -11,9 +11,9 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.cli import changes
 from kcluster.client import Admin, Producer, ShareConsumer
-from kcluster.model import TopicPartition
 from kcluster.observe.held_back_texts import held_back_texts
 from tests.commands import kcluster
 from tests.live.conftest import HEALTHY_S, LiveCluster

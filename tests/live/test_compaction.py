@@ -11,11 +11,11 @@ from random import Random
 import psutil
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.connect import over_tcp
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import From, Place
 from kcluster.core.log import checkpoints
-from kcluster.model import TopicPartition
 from kcluster.wire.records import Record
 from kcluster.world import platform
 from tests.live import stock_clients

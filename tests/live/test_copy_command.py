@@ -16,14 +16,14 @@ import pytest
 from kcluster import AsyncCluster, Cluster
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.client.connect import Target
-from kcluster.copying import partition, rights, run
-from kcluster.copying.report import Problem, Result, Watcher
-from kcluster.copying.request import Request, Side
-from kcluster.copying.run import Copy
-from kcluster.copying.task import Progress
 from kcluster.errors import ArgumentError, CheckFailed, UsageError
 from kcluster.registry.client import Entry, local_registry
 from kcluster.supervisor_client.find import saved_file
+from kcluster.tools.copy import acls, partition, run
+from kcluster.tools.copy.report import Problem, Result, Watcher
+from kcluster.tools.copy.request import Request, Side
+from kcluster.tools.copy.run import Copy
+from kcluster.tools.copy.task import Progress
 from tests.copying.test_schemas import Direct
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import kcluster, ok
@@ -94,7 +94,7 @@ def state(admin: Admin) -> object:
     topics = admin.topics(internal=True)
     partitions = [TopicPartition(x.name, each.index) for x in topics for each in x.partitions]
     settings = [own_settings(admin, each.name) for each in topics]
-    return topics, settings, admin.offsets(partitions), rights.read(admin)
+    return topics, settings, admin.offsets(partitions), acls.read(admin)
 
 
 class Script(Watcher):
@@ -168,7 +168,7 @@ def test_a_smaller_target_gets_records_groups_rights_and_at_last_the_settings(
     assert "bob" in found["plan"]["users_to_create"]
     assert records(LAPTOP, name) == records(PROD, name)
     assert laptop.committed("billing") == {tp: 1}
-    assert all(each in rights.read(laptop) for each in rights.read(prod))
+    assert all(each in acls.read(laptop) for each in acls.read(prod))
     lowered = {"min.insync.replicas": "1", "max.message.bytes": "1048588"}
     assert own_settings(laptop, name) == own_settings(prod, name) | lowered
 

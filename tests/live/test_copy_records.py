@@ -9,8 +9,8 @@ import pytest
 
 from kcluster.client import Admin, Consumer, Producer
 from kcluster.client.connect import Target
-from kcluster.copying.records import RecordCopy
-from kcluster.copying.task import TopicTask
+from kcluster.tools.copy.records import RecordCopy
+from kcluster.tools.copy.task import TopicTask
 from kcluster.wire import control
 from tests.live.conftest import LiveCluster
 

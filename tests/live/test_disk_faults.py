@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.processes.power_failure import lose_power
 from kcluster.processes.workdir import process_name
 from kcluster.wire import control as c

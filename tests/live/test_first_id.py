@@ -10,9 +10,9 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.cli import main
 from kcluster.client import Admin
-from kcluster.model import COORDINATOR
 from tests.live.conftest import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]

@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kcluster.chaos.leader_ahead import kill_leader_ahead
 from kcluster.client import Producer
 from kcluster.errors import ApiError
 from kcluster.supervisor_client.find import connect
+from kcluster.tools.chaos.leader_ahead import kill_leader_ahead
 from tests.live import killing
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import kcluster, ok

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.learn import progress
-from kcluster.learn.files import ENGLISH, SHIPPED, read_all
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
 from tests.live.conftest import LiveCluster
 from tests.live.learner import Learner
 

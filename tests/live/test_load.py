@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.chaos.ledger import OK
-from kcluster.chaos.load import Load, LoadPlan
-from kcluster.chaos.published import loads_of
-from kcluster.chaos.report import Report
-from kcluster.chaos.transaction_judge import ABORTED
+from kcluster.basics.model import COORDINATOR
 from kcluster.cli.verdict import exit_code
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from kcluster.observe.process_history import UNKNOWN
+from kcluster.tools.chaos.judges.transactions import ABORTED
+from kcluster.tools.chaos.load.ledger import OK
+from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.load.published import loads_of
+from kcluster.tools.chaos.reports.report import Report
 from kcluster.wire.records import Record, batches, build_batch, read_records
 from tests import commands
 from tests.live import killing, planted

@@ -22,8 +22,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcluster.learn import commands, files
 from kcluster.processes.workdir import holder, locate
+from kcluster.tools.learn import commands, files
 from kcluster.tui.web import tab
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import kcluster, ok

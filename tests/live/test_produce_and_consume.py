@@ -14,7 +14,7 @@ from kcluster.cli import main
 from kcluster.client import Admin, Producer
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.registry.client import Entry
-from kcluster.schemas.schema import SchemaType
+from kcluster.registry.formats.schema import SchemaType
 from tests.commands import kcluster, program
 from tests.live.conftest import LiveCluster
 from tests.registry import served

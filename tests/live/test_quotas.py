@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, Producer, ThrottleEvent, TopicPartition
 
-from tests.live.bus_requests import any_broker
 from kcluster.wire.messages import alter_client_quotas_request as m
+from tests.live.bus_requests import any_broker
 from tests.live.conftest import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

@@ -14,8 +14,8 @@ import pytest
 from kafka import KafkaAdminClient
 from kafka.structs import TopicPartition
 
-from kcluster.chaos.load import Load
 from kcluster.errors import UsageError
+from kcluster.tools.chaos.load.load import Load
 from tests import commands
 from tests.live import killing
 from tests.live.conftest import LiveCluster

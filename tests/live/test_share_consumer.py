@@ -7,8 +7,8 @@ import json
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client import Acknowledged, Admin, AsyncShareConsumer, Producer, ShareConsumer
-from kcluster.model import TopicPartition
 from tests.commands import kcluster
 from tests.live.conftest import LiveCluster
 

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.connect import over_tcp, parse_bootstrap
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client_core.consumer import From, Place
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.compression import Compression
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from kcluster.wire.messages.metadata import (

@@ -12,7 +12,7 @@ import psutil
 import pytest
 from textual.pilot import Pilot
 
-from kcluster.model import counted
+from kcluster.basics.model import counted
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups

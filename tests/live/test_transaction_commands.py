@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin, Producer
-from kcluster.model import TopicPartition
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.snapshot import ClusterSnapshot
 from tests.live.conftest import LiveCluster

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import psutil
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 
 SEEN_S = 30
 STEP_S = 0.02

@@ -24,10 +24,10 @@ from typing import Any
 
 import psutil
 
-from kcluster.bench import topic as topics
-from kcluster.bench.produce import Connections, Load, Round
 from kcluster.client import Admin, Producer
 from kcluster.client.connect import parse_bootstrap
+from kcluster.tools.bench import topic as topics
+from kcluster.tools.bench.produce import Connections, Load, Round
 from kcluster.wire.messages.incremental_alter_configs import (
     AlterableConfig,
     AlterConfigsResource,

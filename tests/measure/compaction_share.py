@@ -21,6 +21,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.coordinators.groups.offsets import Committed
 from kcluster.core.coordinators.groups.records import offset_record
@@ -28,7 +29,6 @@ from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.turn import Append, Sync, Synced, Turn
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.processes import compactor
 from kcluster.wire.records import build_batch
 from kcluster.world.disk import RealDisk

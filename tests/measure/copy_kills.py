@@ -28,9 +28,9 @@ import confluent_kafka as ck
 import psutil
 
 from kcluster import Cluster
+from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
 from kcluster.errors import ApiError
-from kcluster.model import TopicPartition
 from tests.live.killing import PeerBrokers
 
 TOPICS = {"orders": 12, "payments": 3, "customers": 3}

@@ -19,9 +19,9 @@ from contextlib import ExitStack
 from typing import Final
 
 from kcluster import Cluster
+from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin, Consumer, Producer
 from kcluster.errors import ApiError
-from kcluster.model import TopicPartition
 
 DAY_S: Final = 86_400
 LONG: Final = {"retention": 7 * DAY_S, "offsets": 7 * DAY_S, "transaction": 900}

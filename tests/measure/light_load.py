@@ -18,8 +18,8 @@ from collections import defaultdict
 
 import confluent_kafka
 
-from kcluster.bench import server_cpu
 from kcluster.client import Admin
+from kcluster.tools.bench import server_cpu
 from tests.measure.client_rate import TIMEOUT_S, has_leaders
 
 PARTITIONS = 6

@@ -27,12 +27,12 @@ from collections.abc import Iterator
 
 import msgspec
 
-from kcluster.chaos.load import Load, LoadPlan
 from kcluster.cli.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
+from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.wire import control as c
 from tests.live import killing
 from tests.live.load_faults import (

@@ -27,7 +27,7 @@ import time
 from collections.abc import Collection
 from pathlib import Path
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.tui.background import QUERY
 from tests.live.conftest import LiveCluster
 

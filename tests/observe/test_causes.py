@@ -6,8 +6,8 @@ import textwrap
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.core import traces as t
-from kcluster.model import COORDINATOR, TopicPartition
 from kcluster.observe.causes import History, explain
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.wire.faults import DiskFault

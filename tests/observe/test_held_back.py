@@ -7,7 +7,7 @@ import time
 import msgspec
 
 from kcluster.core.metadata import records
-from kcluster.observe.composing import BrokerReport, build_snapshot
+from kcluster.observe.build_status import BrokerReport, build_snapshot
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.snapshot import ClusterSnapshot

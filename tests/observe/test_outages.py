@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.model import COORDINATOR
 from kcluster.observe.outage_texts import WIDTH, facts, sentence
 from kcluster.observe.outages import EVENTS_MAX, OUTAGES_MAX, Outages
 from kcluster.observe.snapshot import (

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.coordinators.groups import handovers
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.observe.rebalances import explain_group, lines_of
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
 from kcluster.wire.events import from_line, to_line

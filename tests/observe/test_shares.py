@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core import traces as t
-from kcluster.model import TopicPartition
 from kcluster.observe import shares
 from kcluster.observe.rebalances import explain_group, lines_of
-from kcluster.observe.returns import returned_lines, returned_records
+from kcluster.observe.redeliveries import returned_lines, returned_records
 from kcluster.wire.monitoring import SharePartitionState, ShareRange
 from tests.client.made_up_journal import MadeUpJournal, clock
 

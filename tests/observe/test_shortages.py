@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.model import COORDINATOR
-from kcluster.observe.composing import BrokerReport, build_snapshot
+from kcluster.observe.build_status import BrokerReport, build_snapshot
 from kcluster.observe.shortages import shortage_texts
 from kcluster.wire import control as c
 from kcluster.wire.bus import ProcessState

@@ -10,7 +10,7 @@ import pytest
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated, TopicDeleted
 from kcluster.errors import UsageError
-from kcluster.observe.composing import BrokerReport, Partitions, _replica, build_snapshot
+from kcluster.observe.build_status import BrokerReport, Partitions, _replica, build_snapshot
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.wire import bus

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.cli.kill import line_of
 from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.model import COORDINATOR
 from kcluster.observe.timeline import Timeline
 from kcluster.wire.bus import ProcessState
 from kcluster.wire.control import Moment

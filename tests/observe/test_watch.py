@@ -11,7 +11,7 @@ import msgspec
 import pytest
 import zmq
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.observe.watch import SOON_S, Watch
 from kcluster.wire import bus
 from kcluster.wire import control as c

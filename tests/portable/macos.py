@@ -65,7 +65,7 @@ def imitate() -> None:
     socket.socket.bind = _bind_as_macos  # type: ignore[method-assign, assignment]
     socket.socket.setsockopt = _setsockopt_as_macos  # type: ignore[method-assign, assignment]
 
-    from kcluster import interpreter
+    from kcluster.basics import interpreter
     from kcluster.world import platform
 
     platform.IS_LINUX = False

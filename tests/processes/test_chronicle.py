@@ -7,8 +7,8 @@ from typing import get_args, get_type_hints
 import msgspec
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.model import COORDINATOR
 from kcluster.processes.chronicle import EventRecorder, describe
 from kcluster.wire.events import TYPES, ClusterEvent
 

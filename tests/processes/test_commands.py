@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.processes.commands import Commands
 from kcluster.wire import control as c
 from kcluster.wire.faults import DiskFault

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
-from kcluster.model import COORDINATOR
 from kcluster.observe.watch import watch
 from kcluster.processes.force import kill_cluster
 from kcluster.processes.server import ServerArguments

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from kcluster.processes import faults
 from kcluster.processes.journal import read_events
 from kcluster.wire import control as c

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from kcluster.model import COORDINATOR, SUPERVISOR
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
 from kcluster.wire.events import ClusterEvent, first_after_loss, from_line, to_line
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints
 from kcluster.errors import CorruptLogError, UsageError
-from kcluster.model import TopicPartition
 from kcluster.processes import snapshot_files as files
 from kcluster.processes.small_files import replace_file
 from kcluster.processes.survival import restart_kind

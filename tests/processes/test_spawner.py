@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcluster.model import COORDINATOR, SUPERVISOR
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.server import ServerArguments
 from kcluster.processes.spawner import OnExit, Spawner
 from kcluster.processes.supervisor import StartFailed, Supervisor

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR
 from kcluster.processes.launch import Launch
 from kcluster.processes.server_process import ServerProcess
 from kcluster.processes.supervisor import Supervisor

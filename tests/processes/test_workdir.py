@@ -11,7 +11,7 @@ from subprocess import PIPE
 
 import pytest
 
-from kcluster import interpreter
+from kcluster.basics import interpreter
 from kcluster.errors import UsageError
 from kcluster.processes import links, ports, survival
 from kcluster.processes import workdir as w

@@ -22,10 +22,10 @@ import sys
 import time
 from pathlib import Path
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.traces import LogOffline
 from kcluster.core.turn import DiskOperation, Event, Received, Turn
 from kcluster.errors import UsageError
-from kcluster.model import SUPERVISOR
 from kcluster.processes.server import ServerArguments, ServerRuntime, main_of
 from kcluster.wire import bus, monitoring
 

@@ -10,12 +10,12 @@ import pytest
 
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.replica_operations import unregister_broker
+from kcluster.cluster.operations import reassigner as carry_out
+from kcluster.cluster.operations.reassigner import Reassigner
+from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.reassignment import carry_out
-from kcluster.reassignment.carry_out import Reassigner
-from kcluster.reassignment.plan import Move
 from kcluster.wire.apis import api_of
 from kcluster.wire.messages.incremental_alter_configs import (
     AlterConfigsResourceResponse,

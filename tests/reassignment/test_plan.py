@@ -6,9 +6,8 @@ from collections import Counter
 
 import pytest
 
-from kcluster.errors import UsageError
-from kcluster.model import TopicPartition
-from kcluster.reassignment.plan import (
+from kcluster.basics.model import TopicPartition
+from kcluster.cluster.operations.reassignment_plan import (
     Move,
     TooFewBrokers,
     balance,
@@ -17,6 +16,7 @@ from kcluster.reassignment.plan import (
     throttled,
     to_brokers,
 )
+from kcluster.errors import UsageError
 
 ORDERS = [TopicPartition("orders", index) for index in range(6)]
 

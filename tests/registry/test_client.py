@@ -14,7 +14,7 @@ from kcluster.client.security import ClientSecurity
 from kcluster.errors import UsageError
 from kcluster.registry import client as module
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, Unreachable
-from kcluster.schemas.schema import InvalidSchema
+from kcluster.registry.formats.schema import InvalidSchema
 from tests.client.authorities import Authority
 from tests.client.test_secure_tcp import showing
 from tests.registry.served import listening, running

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from kcluster.registry import parsed
+from kcluster.registry.formats.schema import Schema, parse
 from kcluster.registry.records import Version, entry_of
-from kcluster.schemas.schema import Schema, parse
 from tests.registry.in_memory import InMemory, record, refers
 
 INNER = json.loads(record("x", name="Inner")["schema"])

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from kcluster.registry.client import Entry, Reference, Refused
+from kcluster.registry.formats.schema import InvalidValue, SchemaType
 from kcluster.registry.values import Undecodable, Values
-from kcluster.schemas.schema import InvalidValue, SchemaType
 from tests.copying.test_schemas import Direct
 
 AVRO, JSON, PROTOBUF = SchemaType

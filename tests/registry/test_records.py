@@ -9,8 +9,8 @@ import pytest
 
 from kcluster.registry import parsed
 from kcluster.registry.errors import RegistryError
+from kcluster.registry.formats.schema import DEPTH_MAX, Schema, parse
 from kcluster.registry.records import Entry
-from kcluster.schemas.schema import DEPTH_MAX, Schema, parse
 from tests.registry.in_memory import InMemory, answer_to, record, refers
 
 

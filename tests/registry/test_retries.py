@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from kcluster import clock
+from kcluster.basics import clock
 from kcluster.registry import client as module
 from kcluster.registry import retries
 from kcluster.registry.client import Refused, RegistryClient, Unreachable

@@ -10,8 +10,8 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.registry.client import Entry, Reference
+from kcluster.registry.formats.schema import SchemaType
 from kcluster.registry.schema_files import SchemaFiles, register_directory
-from kcluster.schemas.schema import SchemaType
 from tests.registry.served import Registry, record, running
 
 

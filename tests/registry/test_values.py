@@ -11,8 +11,8 @@ import pytest
 
 from kcluster.registry import values
 from kcluster.registry.client import Entry, RegistryClient, Unreachable
+from kcluster.registry.formats.schema import SchemaType
 from kcluster.registry.values import Undecodable, Values
-from kcluster.schemas.schema import SchemaType
 from tests.registry.served import Registry, record, running
 
 PROTO = 'syntax = "proto3"; message A { string a = 1; } message B { string b = 1; }'

@@ -13,8 +13,8 @@ import avro.io
 import avro.schema
 import pytest
 
-from kcluster.schemas.avro_schema import AvroSchema
-from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
+from kcluster.registry.formats.avro_schema import AvroSchema
+from kcluster.registry.formats.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
 
 ENUM = {"type": "enum", "name": "E", "symbols": ["A", "B"]}
 FIXED = {"type": "fixed", "name": "F", "size": 2}

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.schemas import json_comparison
-from kcluster.schemas.json_schema import JsonSchema
-from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
+from kcluster.registry.formats import json_comparison
+from kcluster.registry.formats.json_schema import JsonSchema
+from kcluster.registry.formats.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
 
 DRAFT_4 = {"$schema": "http://json-schema.org/draft-04/schema#"}
 DRAFT_2019 = {"$schema": "https://json-schema.org/draft/2019-09/schema"}
@@ -279,14 +279,14 @@ def test_only_a_value_that_fits_is_encoded(source: Any, right: Any, wrong: Any) 
     "source", [{"allOf": [{"$ref": "#"}]}, chain(40, lambda n: {"allOf": [n, n]}, {})]
 )
 def test_a_validation_without_end_is_given_up(source: Any, monkeypatch: Any) -> None:
-    monkeypatch.setattr("kcluster.schemas.json_validation.REFS_MIN", 1000)
+    monkeypatch.setattr("kcluster.registry.formats.json_validation.REFS_MIN", 1000)
     with pytest.raises(InvalidValue, match="given up"):
         schema(source).encode(1)
 
 
 def test_only_encoding_imports_the_library() -> None:
     program = (
-        "import sys; from kcluster.schemas.json_schema import JsonSchema\n"
+        "import sys; from kcluster.registry.formats.json_schema import JsonSchema\n"
         "schema = JsonSchema('{}', {}); schema.cannot_read(schema); schema.decode(b'1')\n"
         "assert 'jsonschema' not in sys.modules"
     )

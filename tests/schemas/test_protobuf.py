@@ -8,10 +8,10 @@ import pytest
 from google.protobuf import text_format, timestamp_pb2
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
-from kcluster.schemas import protobuf_compiler
-from kcluster.schemas.cache import LruCache
-from kcluster.schemas.protobuf_schema import ProtobufSchema
-from kcluster.schemas.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
+from kcluster.registry.formats import protobuf_compiler
+from kcluster.registry.formats.cache import LruCache
+from kcluster.registry.formats.protobuf_schema import ProtobufSchema
+from kcluster.registry.formats.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
 
 PROTO3 = 'syntax = "proto3";\n'
 

@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.history import FAIL, OK, UNKNOWN, History
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.sim.clients import Call, Producer, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.consumer import Consumer

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.check.history import History
 from kcluster.core.traces import TopicCreated, TopicDeleted
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR
 from kcluster.sim.clients import Call, SimClient, Task
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller

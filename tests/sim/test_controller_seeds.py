@@ -9,12 +9,12 @@ from random import Random
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.config import Settings
 from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Received, StoodStill, Timer
-from kcluster.model import COORDINATOR
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.faults import Faults
 from kcluster.sim.watch import Watch

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.check import groups
 from kcluster.check.history import History
 from kcluster.client_core.assignors import RANGE
-from kcluster.model import COORDINATOR, TopicPartition
 from kcluster.sim.admin import create_topic
 from kcluster.sim.clients import Producer, SimClient
 from kcluster.sim.cluster import SimCluster

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.check.history import History
 from kcluster.check.seen import InvariantViolated
-from kcluster.model import TopicPartition
 from kcluster.sim.transactional_offsets import check_numbers
 
 PARTITIONS = [TopicPartition("payments", 0), TopicPartition("payments", 1)]

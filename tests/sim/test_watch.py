@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.check.elections import Elections
 from kcluster.check.history import OK, History
 from kcluster.check.seen import InvariantViolated
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, Received, Timer
-from kcluster.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.sim.admin import create_topic, delete_records
 from kcluster.sim.clients import Producer, SimClient
 from kcluster.sim.cluster import SimCluster

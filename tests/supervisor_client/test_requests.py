@@ -10,11 +10,11 @@ import zmq
 
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.control import BusClient
-from tests.live.bus_requests import KafkaConnection
 from kcluster.wire import bus
 from kcluster.wire.message import encode
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kcluster.wire.messages.metadata import MetadataRequest
+from tests.live.bus_requests import KafkaConnection
 
 
 def test_a_repeated_request_does_not_wait_behind_the_one_that_timed_out(tmp_path: Path) -> None:

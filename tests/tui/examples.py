@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import Group, GroupListing, GroupMember
-from kcluster.model import TopicPartition
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.group_watch import FetchedGroups, GroupWatch

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.observe.watch import Update
 from kcluster.tui.app import LEAVE_RUNNING, STOP_CLUSTER, Top
 from kcluster.tui.canvas import Canvas
@@ -57,7 +57,7 @@ def test_the_screen_starts_before_the_code_of_its_other_pages_is_imported() -> N
         "kcluster.client_core",
         "kcluster.core.log",
         "kcluster.processes.workdir",
-        "kcluster.learn",
+        "kcluster.tools.learn",
     )
     code = (
         f"import sys, kcluster.tui.start; print([name for name in {slow} if name in sys.modules])"

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kcluster import command_hints
+from kcluster.basics import command_hints
 from kcluster.client.connect import Target
 from kcluster.observe.snapshot import (
     BrokerStatus,

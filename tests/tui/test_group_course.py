@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.model import TopicPartition
+from kcluster.basics.model import TopicPartition
 from kcluster.tui.group_course import CELL_MS, Course, duration
 
 TP = TopicPartition("orders", 0)

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 import msgspec
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import From, Place
-from kcluster.model import TopicPartition
 from kcluster.tui import group_actions, group_rows
 from kcluster.tui.app import Top
 from kcluster.tui.dialog import Form, Menu

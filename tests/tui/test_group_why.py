@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import GroupMember
-from kcluster.model import TopicPartition
 from kcluster.observe.held_back import HeldBack
 from kcluster.tui.group_watch import GroupWatch
 from kcluster.tui.group_why import idle, why

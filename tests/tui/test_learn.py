@@ -10,14 +10,14 @@ import msgspec
 import pytest
 from textual.pilot import Pilot
 
-from kcluster.learn import progress
-from kcluster.learn.conditions import Printed
-from kcluster.learn.course import Course
-from kcluster.learn.files import ENGLISH, SHIPPED, read_all
-from kcluster.learn.lesson import CheckedLesson
-from kcluster.learn.progress import Progress
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.observe.watch import Update
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.conditions import Printed
+from kcluster.tools.learn.course import Course
+from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
+from kcluster.tools.learn.lesson import CheckedLesson
+from kcluster.tools.learn.progress import Progress
 from kcluster.tui.app import Top
 from kcluster.tui.lesson_text import end_lines, guess_lines, step_lines
 from kcluster.tui.lines import plain

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from kcluster.chaos.published import Figures, Finding, PublishedLoad, PublishedVerdict
+from kcluster.tools.chaos.load.published import Figures, Finding, PublishedLoad, PublishedVerdict
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.load_figures import LoadState, OtherLoads
 from tests.tui import examples

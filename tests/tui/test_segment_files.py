@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log.segment import LOG, file_name
-from kcluster.model import TopicPartition
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui import segment_files
 from kcluster.tui.lines import plain

@@ -5,12 +5,13 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.chaos import published, report
-from kcluster.chaos.published import Figures
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionStatus
 from kcluster.observe.watch import Update
 from kcluster.supervisor_client.process_commands import VERBS
+from kcluster.tools.chaos.load import published
+from kcluster.tools.chaos.load.published import Figures
+from kcluster.tools.chaos.reports import report
 from kcluster.tui import actions
 from kcluster.tui.event_panel import command, folded
 from kcluster.tui.history import Traffic
@@ -228,7 +229,7 @@ def test_each_action_has_its_equivalent_command() -> None:
 
 
 def test_every_command_that_is_shown_exists() -> None:
-    from kcluster.command_hints import COMMANDS
+    from kcluster.basics.command_hints import COMMANDS
 
     view = updated()
     made = [actions.on_processes(view, kind([1])) for kind in VERBS]

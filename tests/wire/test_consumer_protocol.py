@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE, user_data
 from kcluster.errors import RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import (
     Subscription,
     decode_assignment,

@@ -14,14 +14,14 @@ from typing import Any, Final
 import msgspec
 import pytest
 
-from kcluster.chaos.report import Figures
-from kcluster.chaos.report import Report as LoadReport
 from kcluster.core.log.compaction.job import CompactionResult, Job
 from kcluster.core.metadata.records import Record
 from kcluster.core.traces import AnyTrace
-from kcluster.files.verify import Report as VerifyReport
+from kcluster.observe.files.verify import Report as VerifyReport
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.find import ClusterFile
+from kcluster.tools.chaos.reports.report import Figures
+from kcluster.tools.chaos.reports.report import Report as LoadReport
 from kcluster.wire import bus, control
 from kcluster.wire.events import ClusterEvent
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.errors import UsageError
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire.faults import ClientFault, DiskFault, Fault, LinkFault, parse_link
 
 

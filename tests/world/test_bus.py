@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 import zmq
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Received, Send
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire.bus import (
     Ack,
     Announce,

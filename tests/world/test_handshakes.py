@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import ConnectionFailed
-from kcluster.limits import LIMITS
 from kcluster.processes.issuing import issue_for_brokers, issue_for_client
 from kcluster.world import handshakes, kafka_server
 from kcluster.world.epoll_loop import ServerLoop

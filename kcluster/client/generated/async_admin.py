@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.admin_calls import AdminCalls
 from kcluster.client.in_event_loop import AsyncRunner
 from kcluster.client.interrupts import public
@@ -13,7 +14,6 @@ from kcluster.client_core.operations import (
     ORDER_MS,
 )
 from kcluster.errors import ApiError
-from kcluster.model import TopicPartition
 from kcluster.wire.acl import Acl, AclFilter
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.consumer_calls import (
     COMMIT_S,
     ConsumerCalls,
@@ -11,7 +12,6 @@ from kcluster.client.consumer_calls import (
 from kcluster.client.in_event_loop import AsyncRunner
 from kcluster.client.interrupts import public
 from kcluster.client_core.places import ConsumerRecord
-from kcluster.model import TopicPartition
 
 
 class AsyncConsumerMethods(ConsumerCalls, AsyncRunner):

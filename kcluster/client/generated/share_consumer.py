@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.in_threads import OneThreadRunner
 from kcluster.client.interrupts import (
     public,
@@ -9,7 +10,6 @@ from kcluster.client.interrupts import (
 from kcluster.client.share_calls import COMMIT_S, ShareCalls
 from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.errors import ApiError
-from kcluster.model import TopicPartition
 
 
 class ShareConsumerMethods(ShareCalls, OneThreadRunner):

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
+from kcluster.basics.model import TopicPartition
+from kcluster.cluster.operations import reassignment_plan
+from kcluster.cluster.operations.reassigner import Reassigner
+from kcluster.cluster.operations.reassignment_plan import Assignments, Move
 from kcluster.cluster.roles import PartitionName
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import NotFound
-from kcluster.model import TopicPartition
-from kcluster.reassignment import plan
-from kcluster.reassignment.carry_out import Reassigner
-from kcluster.reassignment.plan import Assignments, Move
 
 
 def choose_moves(
@@ -28,19 +28,26 @@ def choose_moves(
     `replicas` ask for. Without any of these, the replicas are balanced. Raises NotFound for a name
     or an id that the cluster does not have, and TooFewBrokers."""
     image, sizes, cluster = reassigner.image(), reassigner.sizes(), reassigner.cluster
-    current, partitions = plan.assignments(image), partitions_named(names, image, cluster)
+    current, partitions = (
+        reassignment_plan.assignments(image),
+        partitions_named(names, image, cluster),
+    )
     if assignment is not None:
         partitions_named(list(assignment), image, cluster)
         targets = {tp: assignment[tp] for tp in partitions if tp in assignment}
-        return plan.moves(current, targets, sizes)
+        return reassignment_plan.moves(current, targets, sizes)
     if not (to or from_brokers or replicas):
         chosen = {tp: current[tp] for tp in partitions}
-        return plan.moves(current, plan.balance(chosen, usable_brokers(image), sizes), sizes)
+        return reassignment_plan.moves(
+            current, reassignment_plan.balance(chosen, usable_brokers(image), sizes), sizes
+        )
     check_brokers([*to, *from_brokers], image.brokers, cluster)
     if from_brokers:
         partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
     brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
-    return plan.moves(current, plan.to_brokers(current, partitions, brokers, replicas), sizes)
+    return reassignment_plan.moves(
+        current, reassignment_plan.to_brokers(current, partitions, brokers, replicas), sizes
+    )
 
 
 def usable_brokers(image: ClusterImage) -> list[int]:

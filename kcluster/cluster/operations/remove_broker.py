@@ -10,12 +10,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from kcluster.basics.model import counted
+from kcluster.cluster.operations import reassignment_plan
 from kcluster.cluster.operations.reassign import check_brokers, usable_brokers
+from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
+from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.errors import UsageError
-from kcluster.model import counted
-from kcluster.reassignment import plan
-from kcluster.reassignment.carry_out import Reassigner, ReassignmentProgress
-from kcluster.reassignment.plan import Move
 from kcluster.wire import control as c
 
 REMOVE_MS: Final = 70_000
@@ -50,7 +50,7 @@ def remove_broker(
 def _moves_away(reassigner: Reassigner, broker: int) -> list[Move]:
     """Return the moves that leave `broker` without replicas, besides those that are in progress."""
     image, cluster = reassigner.image(), reassigner.cluster
-    current = plan.assignments(image)
+    current = reassignment_plan.assignments(image)
     others = [id for id in usable_brokers(image) if id != broker]
     held = [tp for tp, ids in current.items() if broker in ids]
     if not held:
@@ -66,7 +66,9 @@ def _moves_away(reassigner: Reassigner, broker: int) -> list[Move]:
             if others
             else f"kcluster start-broker --all -c {cluster}",
         )
-    return plan.moves(current, plan.to_brokers(current, held, others), reassigner.sizes())
+    return reassignment_plan.moves(
+        current, reassignment_plan.to_brokers(current, held, others), reassigner.sizes()
+    )
 
 
 def _is_empty(reassigner: Reassigner, broker: int, ongoing: list[ReassignmentProgress]) -> bool:

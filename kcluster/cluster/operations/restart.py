@@ -11,12 +11,12 @@ from typing import Final
 
 import msgspec
 
-from kcluster import clock
+from kcluster.basics import clock
+from kcluster.basics.model import time_text
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import partition_states
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import Unhealthy
-from kcluster.model import time_text
 from kcluster.wire import control as c
 
 POLL_S: Final = 0.02

@@ -21,11 +21,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.broker import requests
 from kcluster.core.broker.connection import OTHER_BROKER, Connection
 from kcluster.core.turn import ON_THE_BUS, Received, Timer, Turn
-from kcluster.limits import LIMITS
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import bus
 
 if TYPE_CHECKING:

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR, SHARE_STATE_TOPIC, SUPERVISOR, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR, Settings
 from kcluster.core import traces
 from kcluster.core.broker.admission import Admission, LargeDue
@@ -74,7 +75,6 @@ from kcluster.core.turn import (
 )
 from kcluster.core.watchers import WatchersDue
 from kcluster.errors import errno_name
-from kcluster.model import COORDINATOR, SHARE_STATE_TOPIC, SUPERVISOR, TopicPartition
 from kcluster.wire import bus, cleanup, clock_moves, monitoring, sealing
 from kcluster.wire.faults import SetFaults
 from kcluster.wire.request_fault import RequestFault

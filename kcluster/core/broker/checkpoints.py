@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints as files
 from kcluster.core.log.log_state import LogState
 from kcluster.core.log.partition_log import PartitionLog, Restart
@@ -34,7 +35,6 @@ from kcluster.core.log.retention import delete_files
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Files, Replace, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.model import TopicPartition
 
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 """Kafka's marker file. It exists after a clean shutdown, until the next broker starts."""

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log import ages
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.turn import Turn
-from kcluster.model import TopicPartition
 from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 
 if TYPE_CHECKING:

@@ -25,13 +25,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.core import traces
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import Stage, Swap, delete_cleaned
 from kcluster.core.turn import Delete, Received, Replace, Timer, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.model import SUPERVISOR, TopicPartition
 from kcluster.wire import bus
 
 if TYPE_CHECKING:

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from kcluster.basics.model import java_address
 from kcluster.core.broker.connection import Connection, Gate, OpenRequest
 from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
-from kcluster.model import java_address
 from kcluster.wire import bus, monitoring
 from kcluster.wire.apis import APIS
 from kcluster.wire.frame import RequestHeader, response_frame

@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR
 from kcluster.wire.bus import (
     AlterPartition,
     Heartbeat,

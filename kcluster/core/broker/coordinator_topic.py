@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.coordinators.shard import Done, Shard, ShardLog
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
     CreatableTopicConfig,

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.turn import Turn
-from kcluster.model import TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions

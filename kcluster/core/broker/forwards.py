@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Buffer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import COORDINATOR
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus import Forward, Forwarded
 from kcluster.wire.error_answers import refusal

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import TYPE_CHECKING, TypeVar
 
+from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.groups.sessions import Sessions, SessionsExpired
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import OFFSETS_TOPIC
 from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:

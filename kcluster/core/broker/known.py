@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.model import TopicPartition
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId, TopicPartition
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_EPOCH, NO_LEADER, TopicId, TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.broker.known import BrokerState

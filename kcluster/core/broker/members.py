@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.turn import Received, Turn
-from kcluster.model import COORDINATOR
 
 if TYPE_CHECKING:
     from kcluster.core.broker.known import BrokerState

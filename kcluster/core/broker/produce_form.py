@@ -8,8 +8,8 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.errors import RemoteProtocolError
-from kcluster.model import TopicId, TopicPartition
 from kcluster.wire import varint
 from kcluster.wire.apis import APIS
 from kcluster.wire.frame import CLIENT_ID_AT, KIND, SIZE, response_frame

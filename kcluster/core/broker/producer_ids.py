@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.broker.known import BrokerState
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR
 from kcluster.wire.bus import AllocateProducerIds, ProducerIdBlock
 
 OnProducerId = Callable[[Turn, ErrorCode, int], None]

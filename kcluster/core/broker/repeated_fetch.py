@@ -14,10 +14,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_EPOCH
 from kcluster.core.broker import leadership
 from kcluster.core.broker.fetch_form import EXAMPLE_OFFSET, OFFSET, FetchTemplate
 from kcluster.errors import CorruptLogError
-from kcluster.model import NO_EPOCH
 from kcluster.wire.frame import KIND, SIZE
 from kcluster.wire.message import encode
 from kcluster.wire.messages.fetch import FetchRequest

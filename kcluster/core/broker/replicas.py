@@ -23,6 +23,7 @@ from itertools import count, islice
 from random import Random
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import Checkpoints
@@ -36,7 +37,6 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Delete, Rename, Replace, Synced, Turn
 from kcluster.errors import CorruptLogError, errno_name
-from kcluster.model import TopicPartition
 from kcluster.wire.bus import LogEnd
 from kcluster.wire.monitoring import OldestTransaction, ReplicaState
 

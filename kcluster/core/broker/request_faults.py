@@ -18,11 +18,11 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.broker import leadership
 from kcluster.core.broker.addresses import endpoints
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
-from kcluster.model import SUPERVISOR
 from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
 from kcluster.wire.error_answers import divide, join, put_error, refusal, topics_of
 from kcluster.wire.faults import FaultStruck

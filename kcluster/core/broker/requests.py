@@ -11,12 +11,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.broker import repeated_fetch, repeated_produce
 from kcluster.core.broker.apis import handler_of
 from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
-from kcluster.limits import LIMITS
 from kcluster.wire.apis import APIS, SHARE_ACKNOWLEDGE, SHARE_FETCH
 from kcluster.wire.frame import parse_request_header
 from kcluster.wire.message import decode

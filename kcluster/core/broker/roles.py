@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core import traces
 from kcluster.core.log import damage
 from kcluster.core.replication.leader import LeaderState
@@ -29,7 +30,6 @@ from kcluster.core.replication.progress import NEVER
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Received, Timer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire import bus
 
 if TYPE_CHECKING:

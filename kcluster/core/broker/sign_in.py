@@ -19,6 +19,7 @@ from enum import Enum, auto
 from random import Random
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.purgatory import Deadlines, Later
@@ -38,7 +39,6 @@ from kcluster.core.signin.scram import NONCE_BYTES, ScramExchange
 from kcluster.core.signin.tokens import TokenRules
 from kcluster.core.turn import Timer
 from kcluster.errors import ErrorCode, RemoteProtocolError
-from kcluster.limits import LIMITS
 from kcluster.wire.apis import API_VERSIONS, APIS, SASL_AUTHENTICATE, SASL_HANDSHAKE
 from kcluster.wire.error_answers import refusal
 from kcluster.wire.frame import SIZE, parse_request_header

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.metadata import records
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Received, Turn
 from kcluster.core.watchers import Watchers, WatchersDue
-from kcluster.model import TopicPartition
 from kcluster.wire import monitoring
 
 if TYPE_CHECKING:

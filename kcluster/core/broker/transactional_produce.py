@@ -20,11 +20,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.verification import UNCERTAIN
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import TopicPartition
 from kcluster.wire.records import HEADER_BYTES, read_header
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TRANSACTIONS_TOPIC
 from kcluster.core import traces
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.frequency import PERIOD_MS, EventRateLimit
 from kcluster.core.purgatory import Deadlines
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TRANSACTIONS_TOPIC
 from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:

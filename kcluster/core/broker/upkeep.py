@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.compactions import Compactions
 from kcluster.core.log.retention import DeletionDue
 from kcluster.core.turn import Received, Timer, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.model import SUPERVISOR, TopicPartition
 from kcluster.wire.cleanup import CleanUp
 from kcluster.wire.clock_moves import ClockMoved, MoveClock
 from kcluster.wire.sealing import Seal, Sealed

@@ -24,13 +24,13 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
+from kcluster.basics.model import address_text
 from kcluster.config import Settings
 from kcluster.core.controller.decision import Decision
 from kcluster.core.controller.partitions import Partitions
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause
-from kcluster.model import address_text
 from kcluster.wire.bus import Heartbeat, ProcessState, Register
 
 RUNNING_STATES = ("starting", "running", "paused")

@@ -21,6 +21,7 @@ import base64
 from collections.abc import Callable, Sequence
 from random import Random
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.config import Settings
 from kcluster.core.controller.apis import decide_request
 from kcluster.core.controller.brokers import Brokers, Session
@@ -48,7 +49,6 @@ from kcluster.core.turn import (
 )
 from kcluster.core.watchers import Watchers, WatchersDue
 from kcluster.errors import ApiError, DiskError, ErrorCode, errno_name
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import bus, monitoring
 from kcluster.wire.apis import ALTER_PARTITION_REASSIGNMENTS, ELECT_LEADERS
 from kcluster.wire.clock_moves import ClockMoved, MoveClock

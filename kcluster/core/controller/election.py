@@ -33,10 +33,10 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
+from kcluster.basics.model import NO_LEADER
 from kcluster.core.controller import reassignment
 from kcluster.core.controller.reassignment import Assignment
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.model import NO_LEADER
 
 
 class Rules(msgspec.Struct, frozen=True):

@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 
+from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.config import Settings
 from kcluster.core.controller import last_resort
 from kcluster.core.controller.decision import Decision
@@ -43,7 +44,6 @@ from kcluster.core.traces import (
     Warned,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.wire.bus import IsrChange, IsrOutcome, LogEnd
 
 PartitionKey = tuple[bytes, int]

@@ -13,6 +13,8 @@ from random import Random
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import TopicId
 from kcluster.config import Settings
 from kcluster.core.controller.brokers import Brokers
 from kcluster.core.controller.decision import Decision
@@ -24,8 +26,6 @@ from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
 from kcluster.core.traces import TopicCreated
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.limits import LIMITS
-from kcluster.model import TopicId
 
 METADATA_TOPIC = "__cluster_metadata"
 

@@ -29,13 +29,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, Self
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import TopicPartition
 from kcluster.core import traces
 from kcluster.core.coordinators.loading import LoadedLog, Loading
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.limits import LIMITS
-from kcluster.model import TopicPartition
 from kcluster.wire.records import TRANSACTIONAL, Record, build_batch
 
 if TYPE_CHECKING:

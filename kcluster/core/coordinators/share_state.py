@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.core.coordinators.shard import Phase, Shard, ShardLog
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.wire import share_state_records as records
 from kcluster.wire.records import Record
 from kcluster.wire.share_commands import (

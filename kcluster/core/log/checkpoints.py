@@ -28,9 +28,9 @@ from collections.abc import Mapping
 
 from fastcrc import crc32
 
+from kcluster.basics.model import TopicPartition
 from kcluster.config import INT_MAX, LONG_MAX
 from kcluster.errors import CorruptLogError
-from kcluster.model import TopicPartition
 
 RECOVERY_POINTS = "recovery-point-offset-checkpoint"
 HIGH_WATERMARKS = "replication-offset-checkpoint"

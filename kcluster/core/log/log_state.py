@@ -15,6 +15,7 @@ from typing import Protocol
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
@@ -25,7 +26,6 @@ from kcluster.core.log.segment import Segment
 from kcluster.core.log.segments import Segments
 from kcluster.core.log.syncs import Syncs
 from kcluster.core.turn import Append, Buffer, Files, Replace, Synced, Turn
-from kcluster.model import TopicPartition
 from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.markers import read_marker
 from kcluster.wire.records import CONTROL

@@ -12,8 +12,8 @@ from __future__ import annotations
 import base64
 import binascii
 
+from kcluster.basics.model import TopicId, topic_id_text
 from kcluster.errors import CorruptLogError
-from kcluster.model import TopicId, topic_id_text
 
 FILE_NAME = "partition.metadata"
 TOPIC_ID_BYTES = 16

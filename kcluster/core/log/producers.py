@@ -42,10 +42,10 @@ from typing import Final
 
 from fastcrc import crc32
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.unfinished_transactions import ENDED_BYTES, UnfinishedTransactions
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.markers import Marker
 from kcluster.wire.records import TRANSACTIONAL

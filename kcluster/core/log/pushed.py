@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from fastcrc import crc32
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.turn import Buffer
 from kcluster.errors import CorruptLogError
-from kcluster.model import TopicPartition
 from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.records import CRC_START, HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC
 

@@ -28,10 +28,10 @@ from typing import Final
 
 from fastcrc import crc32
 
+from kcluster.basics.model import TopicPartition
 from kcluster.config import LONG_MAX, LogConfig
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords, RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.batch_header import Field, Header
 from kcluster.wire.compression import TooLargeError
 from kcluster.wire.record_skim import skim

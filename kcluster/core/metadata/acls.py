@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.model import java_address
+from kcluster.basics.model import java_address
 from kcluster.wire.acl import (
     EVERYBODY,
     EVERYTHING,

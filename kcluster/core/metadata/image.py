@@ -12,13 +12,13 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.core.cluster_clock import REAL_TIME
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
 from kcluster.core.metadata.answers import KeptResponses
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
-from kcluster.model import NO_LEADER, TopicPartition
 
 K = TypeVar("K")
 V = TypeVar("V")

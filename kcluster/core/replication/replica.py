@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicPartition
 from kcluster.core import traces
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import Producers
@@ -26,7 +27,6 @@ from kcluster.core.replication.follower_state import FollowerState
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.turn import Buffer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_EPOCH, NO_LEADER, TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.metadata.records import PartitionChanged

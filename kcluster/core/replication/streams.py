@@ -30,12 +30,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.replication.leader import JOINED_BYTES, LeaderState
 from kcluster.core.replication.stream import Peer, Stream
 from kcluster.core.replication.throttle import Throttles
 from kcluster.core.turn import Buffer, Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.bus import (
     ABANDONED,
     AckEntry,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
-from kcluster.command_hints import typed
+from kcluster.basics.command_hints import typed
 from kcluster.tui import figures, group_actions, group_rows, keys
 from kcluster.tui.group_course import CELL_MS
 from kcluster.tui.group_members import StartedMembers

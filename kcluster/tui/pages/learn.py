@@ -13,13 +13,13 @@ from typing import ClassVar, Final
 
 from kcluster.client.admin import GROUPS_MS
 from kcluster.client_core.results import Group
-from kcluster.learn import progress
-from kcluster.learn.commands import Commands
-from kcluster.learn.conditions import Did, Printed
-from kcluster.learn.course import Course, Noticed, OpenLesson
-from kcluster.learn.files import read_all, shipped
-from kcluster.learn.lesson import CheckedLesson
 from kcluster.observe.watch import Update
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.commands import Commands
+from kcluster.tools.learn.conditions import Did, Printed
+from kcluster.tools.learn.course import Course, Noticed, OpenLesson
+from kcluster.tools.learn.files import read_all, shipped
+from kcluster.tools.learn.lesson import CheckedLesson
 from kcluster.tui.dialog import confirm
 from kcluster.tui.event_panel import command, event_panel
 from kcluster.tui.keys import Key

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from kcluster.model import counted
+from kcluster.basics.model import counted
 from kcluster.tui import keys
 from kcluster.tui.dialog import Prompt
 from kcluster.tui.keys import Key

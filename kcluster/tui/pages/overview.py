@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kcluster.chaos.published import PublishedLoad, loads_of
-from kcluster.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import PartitionStatus
+from kcluster.tools.chaos.load.published import PublishedLoad, loads_of
 from kcluster.tui import brokers, keys, panels
 from kcluster.tui.dialog import filter_prompt
 from kcluster.tui.event_panel import event_panel

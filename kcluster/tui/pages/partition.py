@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from kcluster.command_hints import typed
-from kcluster.model import TopicPartition
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import TopicPartition
 from kcluster.observe.causes import History
 from kcluster.observe.held_back_texts import command, held_back_text
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import ConsumerRecord
-from kcluster.command_hints import typed
-from kcluster.files.record_json import json_line
-from kcluster.model import TopicPartition
+from kcluster.observe.files.record_json import json_line
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.tui import figures
 from kcluster.tui.keys import Key

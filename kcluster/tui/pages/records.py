@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from kcluster.basics.model import TopicPartition
 from kcluster.client.positions import position
 from kcluster.client_core.places import From, Place
 from kcluster.errors import UsageError
-from kcluster.model import TopicPartition
 from kcluster.tui import figures, topic_actions
 from kcluster.tui.dialog import Prompt
 from kcluster.tui.keys import Key

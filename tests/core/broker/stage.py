@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.config import Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.metadata import records as r
@@ -29,7 +30,6 @@ from kcluster.core.turn import (
     Volume,
     run_turn,
 )
-from kcluster.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.sim.disk import SimDisk
 from kcluster.wire import bus
 from kcluster.wire.apis import APIS

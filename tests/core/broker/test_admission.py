@@ -6,9 +6,9 @@ import itertools
 
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.broker import admission
 from kcluster.core.turn import Request, StoodStill
-from kcluster.limits import LIMITS
 from kcluster.wire.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.turn import StoodStill
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import bus
 from kcluster.wire.message import Message
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse

@@ -6,10 +6,10 @@ import errno
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints as files
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Replace
-from kcluster.model import TopicPartition
 from tests.core.broker.stage import TOPIC_ID, TP, Stage, produce
 
 NAMESAKE = bytes(reversed(TOPIC_ID))

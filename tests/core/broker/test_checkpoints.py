@@ -5,10 +5,10 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.log import checkpoints as files
 from kcluster.core.turn import Replace, Turn
-from kcluster.model import TopicPartition
 from kcluster.sim.disk import SimDisk
 
 ORDERS, BRIEF = TopicPartition("orders", 0), TopicPartition("brief", 0)

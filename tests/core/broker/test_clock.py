@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata.records import ClockAdvanced
-from kcluster.model import SUPERVISOR
 from kcluster.wire.clock_moves import ClockMoved, MoveClock
 
 from .stage import Stage

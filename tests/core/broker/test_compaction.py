@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
 from kcluster.core.log.compaction.cleaning import carry_out
 from kcluster.core.log.compaction.job import JOB_FILE
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Received, Request, Synced
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import bus
 from kcluster.wire.frame import request_frame
 from kcluster.wire.records import Record, batches, build_batch

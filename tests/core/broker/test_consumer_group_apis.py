@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicId
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId
 from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from kcluster.wire.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.model import OFFSETS_TOPIC
 from kcluster.wire.records import Record
 from tests.core.broker.groups_stage import OFFSETS, OFFSETS_ID, Groups
 from tests.core.broker.stage import Stage

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.limits import Limits
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.broker import forwards
 from kcluster.core.broker.forwards import OVERDUE_MS
 from kcluster.errors import ErrorCode
-from kcluster.limits import Limits
-from kcluster.model import COORDINATOR
 from kcluster.wire import bus
 from kcluster.wire.message import Message, encode
 from kcluster.wire.messages.create_topics import (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicId
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.describe_groups import DescribeGroupsRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.core.coordinators.groups.sessions import GRACE_MS, NOT_SERVING_MS
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR
 from kcluster.wire import bus
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment

@@ -3,11 +3,11 @@ serves clients and sends heartbeats."""
 
 from __future__ import annotations
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.core.broker.roles import PARTITIONS_PER_TURN
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Received, Synced
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.wire import bus
 from kcluster.wire.messages.produce import (
     PartitionProduceData,

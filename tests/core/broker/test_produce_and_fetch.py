@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.upkeep import RetentionDue
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire import bus
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,

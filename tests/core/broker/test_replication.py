@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
 from kcluster.core.broker.upkeep import MarksDue, RetentionDue
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import Phase
 from kcluster.core.turn import Received, Request, Sync, Synced
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import bus
 from kcluster.wire.frame import request_frame
 from kcluster.wire.messages.list_offsets import (

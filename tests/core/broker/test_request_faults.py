@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.errors import ErrorCode
-from kcluster.model import SUPERVISOR
 from kcluster.wire.faults import FaultStruck, SetFaults
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic

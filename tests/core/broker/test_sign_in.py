@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.signin.keys import read_keys
@@ -16,7 +17,6 @@ from kcluster.core.signin.scram import credential_of, salted_password
 from kcluster.core.traces import SignInFailed
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.apis import APIS
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest

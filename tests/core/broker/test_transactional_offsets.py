@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, OFFSETS_TOPIC
 from kcluster.core.broker.apis.txn_offset_commit import ADDING_VERSION
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Phase
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
@@ -11,7 +12,6 @@ from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, OFFSETS_TOPIC
 from kcluster.wire import bus
 from kcluster.wire.group_records import OffsetCommitKey, encode_key
 from kcluster.wire.message import encode

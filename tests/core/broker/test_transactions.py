@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import READ_COMMITTED
 from kcluster.errors import ErrorCode
-from kcluster.model import READ_COMMITTED
 from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kcluster.basics.limits import Limits
 from kcluster.core.broker import transactional_produce
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.coordinators.transactions.transaction import Producer, State
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.limits import Limits
 from kcluster.wire import bus
 from kcluster.wire.message import Message
 from kcluster.wire.messages.end_txn import EndTxnResponse

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from itertools import count
 from typing import Any
 
+from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
-from kcluster.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.wire import bus
 from kcluster.wire.message import Message
 from kcluster.wire.messages.add_partitions_to_txn import (

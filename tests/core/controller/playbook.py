@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
+from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.config import Settings
 from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata import records as r
@@ -23,7 +24,6 @@ from kcluster.core.turn import (
     Volume,
     run_turn,
 )
-from kcluster.model import SUPERVISOR, TopicPartition
 from kcluster.sim.disk import SimDisk
 from kcluster.wire import bus
 

@@ -95,8 +95,8 @@ def test_an_invalid_acl_is_refused_alone(p: Playbook, fields: dict[str, Any]) ->
 
 
 def test_no_more_acls_are_kept_than_the_bound(p: Playbook, monkeypatch: pytest.MonkeyPatch) -> None:
+    from kcluster.basics.limits import LIMITS
     from kcluster.core.controller.apis import create_acls
-    from kcluster.limits import LIMITS
 
     monkeypatch.setattr(create_acls, "LIMITS", type(LIMITS)(acls=2))
     assert create(p, *map(creation, "abcb")) == [0, 0, ErrorCode.INVALID_REQUEST, 0]

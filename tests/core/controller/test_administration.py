@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.controller.outbox import FORWARD_WAIT_MS
 from kcluster.core.metadata import features
 from kcluster.errors import ErrorCode
-from kcluster.model import SUPERVISOR
 from kcluster.wire import bus
 from kcluster.wire.message import encode
 from kcluster.wire.messages import describe_quorum as dq

@@ -1,7 +1,7 @@
 """Registration, heartbeats, fencing and unfencing of brokers."""
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
-from kcluster.limits import LIMITS
 from kcluster.wire import bus, monitoring
 
 from .playbook import Playbook, messages, only

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import ClockAdvanced
-from kcluster.model import SUPERVISOR
 from kcluster.wire.clock_moves import ClockMoved, MoveClock
 
 from .playbook import Playbook, messages

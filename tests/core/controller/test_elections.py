@@ -2,9 +2,9 @@
 
 import pytest
 
+from kcluster.basics.model import OFFSETS_TOPIC, SUPERVISOR
 from kcluster.core.traces import Elected, Warned
 from kcluster.errors import ErrorCode
-from kcluster.model import OFFSETS_TOPIC, SUPERVISOR
 from kcluster.wire import bus
 
 from .playbook import Playbook, messages, only

@@ -131,8 +131,8 @@ def test_every_entity_survives_a_restart_and_a_snapshot(p: Playbook, entity: Ent
 def test_no_more_entities_are_kept_than_the_bound(
     p: Playbook, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    from kcluster.basics.limits import LIMITS
     from kcluster.core.controller.apis import alter_client_quotas
-    from kcluster.limits import LIMITS
 
     monkeypatch.setattr(alter_client_quotas, "LIMITS", type(LIMITS)(quota_entities=2))
     entities = [entity_of(client_id=name) for name in "abc"]

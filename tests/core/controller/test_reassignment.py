@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import SUPERVISOR
 from kcluster.core.controller import reassignment
 from kcluster.core.controller.outbox import FORWARD_WAIT_MS
 from kcluster.core.controller.reassignment import Assignment
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.traces import ReassignmentCancelled, ReassignmentCompleted, ReassignmentStarted
 from kcluster.errors import ErrorCode
-from kcluster.model import SUPERVISOR
 from kcluster.wire import bus
 from kcluster.wire.message import encode
 from kcluster.wire.messages import alter_partition_reassignments as apr

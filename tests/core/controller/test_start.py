@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.model import COORDINATOR, SUPERVISOR
 from kcluster.wire import bus, monitoring
 
 from .playbook import Playbook, messages, only

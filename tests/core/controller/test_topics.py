@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.metadata.records import GroupPlacement
 from kcluster.core.traces import PartitionsAdded
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.wire import bus
 from kcluster.wire.apis import APIS
 from kcluster.wire.message import decode, encode

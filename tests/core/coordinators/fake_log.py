@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.coordinators.shard import Done
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.wire.records import BatchBuilder, BatchHeader, Record, read_header, read_records
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators import loading
 from kcluster.core.coordinators import shard as shards
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Done, Phase, Shard, ShardLog
@@ -15,7 +16,6 @@ from kcluster.core.purgatory import Deadlines
 from kcluster.core.traces import Warned
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.records import Record
 from tests.core.coordinators.fake_log import FakeShardLog
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import errno as errnos
 
+from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Appended, PartitionLog, Restart
 from kcluster.core.log.retention import delete_files
 from kcluster.core.turn import Append, DiskOperation, Sync, Synced, Turn
-from kcluster.model import TopicPartition
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records import Record, build_batch
 

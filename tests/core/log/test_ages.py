@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log import ages
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.wire.records import Record, build_batch
 from tests.core.log.bench import Bench, batch
 from tests.core.log.compacting import compact, compacted_config, content

@@ -7,6 +7,7 @@ import struct
 
 import pytest
 
+from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log.checkpoints import format_offsets, parse_offsets
 from kcluster.core.log.leader_epochs import LeaderEpochs
@@ -14,7 +15,6 @@ from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.log.segment import LOG, file_name
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.record_walk import Walk
 from kcluster.wire.records import HEADER, LENGTH_OVERHEAD, read_records
 from tests.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch

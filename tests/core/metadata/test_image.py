@@ -1,9 +1,9 @@
 """`ClusterImage`: replay, the records that give the same image, and the changes of a batch."""
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import Changes, ClusterImage, leader_of
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 
 ID = bytes(range(16))
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import confluent_kafka
 import psutil
 
-from kcluster.chaos.load import Load, LoadPlan
 from kcluster.cli.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
+from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.wire import control as c
 from tests.live.conftest import LiveCluster
 from tests.live.load_faults import await_acknowledgements

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.broker.transactional_requests import TransactionalRequest
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.errors import ErrorCode
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.wire.messages.add_offsets_to_txn import (
     AddOffsetsToTxnRequest,
     AddOffsetsToTxnResponse,

@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.core.broker.transactional_requests import TransactionalRequest
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.log.producers import EPOCH_FOR_EACH
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnPartitionResult,
     AddPartitionsToTxnRequest,

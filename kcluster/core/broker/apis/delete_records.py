@@ -20,12 +20,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_EPOCH
 from kcluster.core.broker import leadership
 from kcluster.core.broker.delayed_answers import DelayedResults
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_EPOCH
 from kcluster.wire.messages.delete_records import (
     DeleteRecordsPartition,
     DeleteRecordsPartitionResult,

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.broker import leadership
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.describe_producers import (
     DescribeProducersRequest,
     DescribeProducersResponse,

@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.core.broker import leadership
 from kcluster.core.broker.apis.list_offsets import LATEST
 from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.wire.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import permitted_operations
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
 from kcluster.errors import ErrorCode
-from kcluster.model import ZERO_TOPIC_ID, TopicId
 from kcluster.wire.messages import describe_topic_partitions as wire
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import by_topic
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import by_topic
 from kcluster.wire.messages.describe_transactions import (
     DescribeTransactionsRequest,
     DescribeTransactionsResponse,

@@ -35,12 +35,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core.broker import leadership
 from kcluster.core.broker.addresses import endpoints
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.model import NO_EPOCH, NO_LEADER, READ_COMMITTED
 from kcluster.wire.messages.fetch import (
     AbortedTransaction,
     EpochEndOffset,

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.core.broker.addresses import address_for
 from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.broker.delayed_answers import Then
 from kcluster.core.broker.other_brokers import ELECTION_MS
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition
 from kcluster.wire.messages.find_coordinator import (
     Coordinator,
     FindCoordinatorRequest,

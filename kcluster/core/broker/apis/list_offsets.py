@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import READ_COMMITTED
 from kcluster.core.broker import leadership
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.model import READ_COMMITTED
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
     ListOffsetsPartitionResponse,

@@ -20,13 +20,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import permitted_operations
 from kcluster.core.broker.addresses import advertised_controller, endpoints
 from kcluster.core.broker.other_brokers import ELECTION_MS
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, ZERO_TOPIC_ID, TopicId
 from kcluster.wire.messages.create_topics import CreatableTopic, CreatableTopicResult
 from kcluster.wire.messages.metadata import (
     MetadataRequest,

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
 
+from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.errors import ErrorCode
-from kcluster.model import ZERO_TOPIC_ID, TopicId
 from kcluster.wire.messages.offset_fetch import (
     OffsetFetchRequest,
     OffsetFetchRequestGroup,

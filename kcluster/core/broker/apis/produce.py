@@ -49,11 +49,11 @@ from kcluster.wire.messages.produce import (
 )
 
 if TYPE_CHECKING:
+    from kcluster.basics.model import TopicPartition
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
-    from kcluster.model import TopicPartition
 
 ALL: Final = -1
 RECORD_ERRORS_MAX: Final = 1000

@@ -17,13 +17,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.apis.offset_commit import java_length
 from kcluster.core.broker.verification import UNCERTAIN
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.wire.messages.txn_offset_commit import (
     TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,

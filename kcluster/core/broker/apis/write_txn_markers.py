@@ -16,12 +16,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.core.broker import leadership
 from kcluster.core.broker.delayed_answers import DelayedResults
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.log import ages
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.write_txn_markers import (
     WritableTxnMarker,

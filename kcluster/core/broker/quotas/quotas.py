@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
 from kcluster.config import Settings
 from kcluster.core.broker.quotas.rate import Rate
 from kcluster.core.metadata.quotas import (
@@ -37,7 +38,6 @@ from kcluster.core.metadata.quotas import (
     Entity,
     levels,
 )
-from kcluster.limits import LIMITS
 from kcluster.wire.apis import FETCH, PRODUCE, SHARE_FETCH
 from kcluster.wire.message import Message, encode_parts, size_of
 from kcluster.wire.messages.fetch import FetchResponse

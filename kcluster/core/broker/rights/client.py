@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from kcluster.basics.model import ZERO_TOPIC_ID
 from kcluster.core.broker.rights.needs import Need
 from kcluster.core.metadata.acls import Authorizer, Client
 from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
-from kcluster.model import ZERO_TOPIC_ID
 from kcluster.wire.acl import CLUSTER_NAME, OPERATIONS, Operation, Resource
 from kcluster.wire.error_answers import name_of
 from kcluster.wire.message import Message, Struct

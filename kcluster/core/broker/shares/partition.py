@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from kcluster.basics.model import member_name
 from kcluster.core import traces
 from kcluster.core.broker.shares.in_flight import (
     ACKNOWLEDGED,
@@ -44,7 +45,6 @@ from kcluster.core.frequency import EventRateLimit
 from kcluster.core.log import ages
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import member_name
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import AcquiredRecords
 from kcluster.wire.share_commands import Command, Read, Result, ShareKey, Write

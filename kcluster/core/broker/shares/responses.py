@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId
 from kcluster.core.broker import addresses, leadership
-from kcluster.model import NO_EPOCH, NO_LEADER, TopicId
 from kcluster.wire.messages.share_acknowledge import LeaderIdAndEpoch, NodeEndpoint
 
 if TYPE_CHECKING:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import NO_EPOCH, TopicId
 from kcluster.core.broker import leadership
 from kcluster.core.broker.shares import status
 from kcluster.core.broker.shares.in_flight import InFlight
@@ -18,8 +20,6 @@ from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import NO_EPOCH, TopicId
 from kcluster.wire.share_commands import Command, Result, ShareKey
 
 if TYPE_CHECKING:

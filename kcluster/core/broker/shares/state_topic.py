@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import NO_LEADER, SHARE_STATE_TOPIC, topic_id_text
 from kcluster.config import TOPIC_SETTINGS
 from kcluster.core.broker import leadership
 from kcluster.core.broker.combined_answer import CombinedResponse
@@ -19,7 +20,6 @@ from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.errors import ErrorCode
-from kcluster.model import NO_LEADER, SHARE_STATE_TOPIC, topic_id_text
 from kcluster.wire import bus, share_commands
 from kcluster.wire.share_commands import Command, Initialize, Result, ShareKey
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.quotas import (
@@ -21,7 +22,6 @@ from kcluster.core.metadata.quotas import (
     Entity,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.messages import alter_client_quotas_request as asked
 from kcluster.wire.messages.alter_client_quotas import AlterClientQuotasResponse, EntryData
 

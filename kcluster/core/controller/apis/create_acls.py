@@ -7,10 +7,10 @@ one without, and fails when it comes across it.
 
 from __future__ import annotations
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.acl import CLUSTER_NAME, Acl, Resource, acl_of
 from kcluster.wire.messages.create_acls import (
     AclCreation,

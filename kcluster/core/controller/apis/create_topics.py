@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from kcluster.basics.model import ZERO_TOPIC_ID
 from kcluster.config import Settings
 from kcluster.core.controller.configs import check_config, check_together, effective_configs
 from kcluster.core.controller.placement import check_assignment, place
@@ -23,7 +24,6 @@ from kcluster.core.controller.topics import (
 )
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import ZERO_TOPIC_ID
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
     CreatableTopicConfigs,

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 
+from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import TopicDeleted
 from kcluster.errors import ErrorCode
-from kcluster.model import ZERO_TOPIC_ID, TopicId
 from kcluster.wire.messages.delete_topics import (
     DeletableTopicResult,
     DeleteTopicsRequest,

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups.group import ClassicMember, Group
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicId
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup

@@ -40,12 +40,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.handovers import Handovers
 from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
 from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, subscribed_topics
 from kcluster.wire.messages.join_group import JoinGroupResponse
 from kcluster.wire.messages.sync_group import SyncGroupResponse

@@ -14,9 +14,9 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 
+from kcluster.basics.model import TopicPartition, member_name
 from kcluster.core import traces
 from kcluster.core.turn import Turn
-from kcluster.model import TopicPartition, member_name
 
 CHANGES_MAX: Final = 20
 """How many changes of each kind have a trace in one rebalance. The others are counted."""

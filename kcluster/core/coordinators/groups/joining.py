@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import rebalance, records, tracing
 from kcluster.core.coordinators.groups.consumer import classic, conversion
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
@@ -35,7 +36,6 @@ from kcluster.core.coordinators.groups.group import (
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.messages.join_group import JoinGroupRequest
 
 if TYPE_CHECKING:

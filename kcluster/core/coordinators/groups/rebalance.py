@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import counted
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import records, tracing
 from kcluster.core.coordinators.groups.group import (
@@ -30,7 +31,6 @@ from kcluster.core.purgatory import Waiter
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import counted
 from kcluster.wire.messages.join_group import (
     JoinGroupResponse,
     JoinGroupResponseMember,

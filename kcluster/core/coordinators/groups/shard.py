@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
@@ -25,7 +26,6 @@ from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
 from kcluster.core.coordinators.shard import Done, Phase
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire.group_records import encoded
 
 if TYPE_CHECKING:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, PendingMember
 from kcluster.core.coordinators.groups.offsets import Committed, Offsets, TopicAndPartition
@@ -20,7 +21,6 @@ from kcluster.core.coordinators.shard import Shard, ShardLog
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.table import Broker, ShareTable

@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, Protocols
 from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import RemoteProtocolError
-from kcluster.model import TopicPartition
 from kcluster.wire import consumer_protocol
 
 if TYPE_CHECKING:

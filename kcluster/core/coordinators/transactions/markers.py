@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic
 from kcluster.core.coordinators.transactions.transaction import State, Transaction
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import NO_LEADER, TopicPartition, by_topic
 from kcluster.wire.messages.write_txn_markers import (
     WritableTxnMarker,
     WritableTxnMarkerTopic,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
 from kcluster.errors import CorruptLogError
-from kcluster.model import TopicPartition, by_topic
 from kcluster.wire.records import Record
 from kcluster.wire.transaction_records import (
     PartitionsSchema,

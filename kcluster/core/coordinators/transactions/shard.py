@@ -18,6 +18,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import TopicPartition
 from kcluster.core import traces
 from kcluster.core.coordinators.shard import Done, Phase, Shard, ShardLog
 from kcluster.core.coordinators.transactions import records, transaction
@@ -33,8 +35,6 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import TopicPartition
 from kcluster.wire.transaction_records import decode_key
 
 COMMIT_TIMEOUT_MS: Final = 5_000

@@ -25,9 +25,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.log.producers import EPOCH_FOR_EACH
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 
 LAST_EPOCH: Final = 32766
 """The highest producer epoch that a client gets."""

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.config import Settings
 from kcluster.core.broker.quotas import quotas as module
 from kcluster.core.broker.quotas.quotas import ClientQuotas
@@ -18,7 +19,6 @@ from kcluster.core.metadata.quotas import (
     Entity,
     entity_of,
 )
-from kcluster.limits import LIMITS
 from kcluster.wire import monitoring
 from kcluster.wire.messages import describe_client_quotas as dq
 from kcluster.wire.messages.metadata import MetadataRequest

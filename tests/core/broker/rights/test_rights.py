@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import repeated_fetch, repeated_produce
 from kcluster.core.broker.rights.needs import NEEDS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
 from kcluster.core.traces import Denied
 from kcluster.errors import ErrorCode
-from kcluster.model import ZERO_TOPIC_ID, TopicId
 from kcluster.wire import bus
 from kcluster.wire.acl import (
     CLUSTER_NAME,

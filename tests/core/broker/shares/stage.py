@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import SHARE_STATE_TOPIC, TopicId
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.errors import ErrorCode
-from kcluster.model import SHARE_STATE_TOPIC, TopicId
 from kcluster.wire.messages import share_acknowledge as ack
 from kcluster.wire.messages import share_fetch
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest

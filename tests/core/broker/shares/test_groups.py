@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.model import TopicId
 from kcluster.config.start import read_start
 from kcluster.core.coordinators.groups.share.assignor import assign
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import MemberChange, ShareGroupChanged
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
 from kcluster.wire.messages import describe_share_group_offsets as describe

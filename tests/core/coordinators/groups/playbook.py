@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups import commits, joining, rebalance
 from kcluster.core.coordinators.groups.group import Group
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
@@ -25,7 +26,6 @@ from kcluster.core.coordinators.shard import Done, Phase
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
 from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.join_group import (

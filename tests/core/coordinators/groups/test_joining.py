@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import table
 from kcluster.core.coordinators.groups.joining import NEW_MEMBER_JOIN_MS
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.errors import ErrorCode
-from kcluster.limits import LIMITS
 from tests.core.coordinators.groups.playbook import (
     Beat,
     Commit,

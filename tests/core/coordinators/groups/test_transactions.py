@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import shard as shards
 from kcluster.errors import ErrorCode
-from kcluster.limits import LIMITS
 from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
 from tests.core.coordinators.groups.playbook import (
     DAY_MS,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.transactions import records
 from kcluster.core.coordinators.transactions.markers import OnResponse
 from kcluster.core.coordinators.transactions.shard import TransactionSettings, TransactionShard
@@ -14,7 +15,6 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.messages.write_txn_markers import (
     WritableTxnMarkerPartitionResult,
     WritableTxnMarkerResult,

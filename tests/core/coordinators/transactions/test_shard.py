@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Phase
 from kcluster.core.coordinators.transactions import markers, records, shard
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
@@ -13,7 +14,6 @@ from kcluster.core.coordinators.transactions.transaction import Producer, State
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import ProducerFenced, TransactionTimedOut
 from kcluster.errors import ErrorCode
-from kcluster.limits import LIMITS
 from tests.core.coordinators.fake_log import FakeShardLog
 from tests.core.coordinators.transactions.playbook import (
     A0,

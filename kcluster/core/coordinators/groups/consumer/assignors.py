@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.model import TopicId
 
 UNIFORM: Final = "uniform"
 RANGE: Final = "range"

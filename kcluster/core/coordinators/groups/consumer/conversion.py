@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups import records as classic_records
@@ -39,7 +40,6 @@ from kcluster.core.coordinators.groups.consumer.records import (
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
 from kcluster.core.coordinators.groups.handovers import handovers_of
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.model import TopicId, TopicPartition
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
     decode_assignment,

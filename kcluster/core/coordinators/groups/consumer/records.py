@@ -11,6 +11,7 @@ from typing import cast
 
 import msgspec
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH, ConsumerGroup, Resolved
 from kcluster.core.coordinators.groups.consumer.member import (
     ClassicTerms,
@@ -19,7 +20,6 @@ from kcluster.core.coordinators.groups.consumer.member import (
     MemberState,
     Part,
 )
-from kcluster.model import TopicId
 from kcluster.wire import consumer_group_records as wire
 
 Entry = tuple[wire.Key, wire.Value | None]

@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer import clocks, conversion, patterns, tracing
 from kcluster.core.coordinators.groups.consumer.assignors import Spec, assign
@@ -41,8 +43,6 @@ from kcluster.core.coordinators.groups.consumer.records import (
     target_epoch_entry,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
-from kcluster.model import TopicId
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable

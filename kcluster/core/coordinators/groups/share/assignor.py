@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.model import TopicId
 
 SIMPLE: Final = "simple"
 

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroupState
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.coordinators.groups.consumer.records import by_topic
-from kcluster.model import TopicId
 from kcluster.wire import share_group_records as wire
 from kcluster.wire.consumer_group_records import TopicPartition
 

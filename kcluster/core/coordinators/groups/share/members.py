@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TopicId, member_name
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, Part
 from kcluster.core.coordinators.groups.consumer.records import by_topic
@@ -24,7 +25,6 @@ from kcluster.core.coordinators.groups.share.group import Entry, Heard, ShareGro
 from kcluster.core.purgatory import Later
 from kcluster.core.traces import MemberChange
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicId, member_name
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
 from kcluster.wire.messages.share_group_heartbeat import (
     ShareGroupHeartbeatRequest,

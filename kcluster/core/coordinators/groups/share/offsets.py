@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.coordinators.groups.share.group import ShareGroup, States
 from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.purgatory import Later
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.model import TopicId
 from kcluster.wire.share_commands import Command, Delete, Initialize, Result, ShareKey
 from kcluster.wire.share_state_records import NO_START
 

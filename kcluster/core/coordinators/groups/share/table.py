@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol, cast
 
+from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups.share.group import Entry, ShareGroup
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.limits import LIMITS
 from kcluster.wire import group_records, share_group_records
 
 if TYPE_CHECKING:

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups.consumer import classic, heartbeat
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
@@ -20,7 +21,6 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicId
 from kcluster.wire.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.assignors import (
     RANGE,
     UNIFORM,
@@ -13,7 +14,6 @@ from kcluster.core.coordinators.groups.consumer.assignors import (
     assign,
 )
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.model import TopicId
 
 T, U = TopicId(b"t" * 16), TopicId(b"u" * 16)
 

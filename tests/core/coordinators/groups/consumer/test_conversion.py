@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
 from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
 from tests.core.coordinators.groups.playbook import (

@@ -14,8 +14,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.shard import Phase
-from kcluster.model import TopicPartition
 from kcluster.wire.consumer_protocol import Subscription, decode_assignment, encode_subscription
 from kcluster.wire.records import Record
 from tests.core.coordinators.fake_log import FakeShardLog

@@ -1,0 +1,337 @@
+"""Starts, awaits and cancels reassignments, and sets their throttle.
+
+Brokers and the controller may be killed meanwhile. So each request goes to a broker that runs at
+that moment, and is repeated when it fails. The Kafka client is imported with the first request,
+because reading the state needs none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+
+from kcluster.basics import clock
+from kcluster.basics.model import TopicPartition, counted, time_text
+from kcluster.cluster.operations.reassignment_plan import Move, throttled
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.observe.build_status import build_snapshot, request_broker_reports
+from kcluster.observe.snapshot import PartitionStatus
+
+if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
+
+RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
+REPLICAS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
+
+REQUEST_MS: Final = 3_000
+"""Timeout of a single request."""
+RETRY_S: Final = 30
+"""How long failed requests are repeated."""
+LAG_S: Final = 2
+"""How long the metadata may lack a change, because it comes from a broker while the controller is
+down."""
+POLL_S: Final = 0.1
+
+T = TypeVar("T")
+
+
+class Refusal(msgspec.Struct, frozen=True):
+    """The error for one partition whose reassignment was refused."""
+
+    topic: str
+    partition: int
+    error: str
+    message: str
+
+
+class ReassignmentProgress(msgspec.Struct, frozen=True):
+    """The progress of one partition that is being reassigned. The lists have broker ids."""
+
+    topic: str
+    partition: int
+    replicas: list[int]
+    adding: list[int]
+    removing: list[int]
+    copied: int
+    """Bytes that the new replicas have together."""
+    size: int
+    """Bytes that the new replicas will have together."""
+
+    @property
+    def tp(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
+
+    @property
+    def move(self) -> Move:
+        """The replicas before and after the reassignment."""
+        before = [id for id in self.replicas if id not in self.adding]
+        return Move(*self.tp, before, [id for id in self.replicas if id not in self.removing])
+
+
+class Planned(msgspec.Struct, frozen=True):
+    """These moves are about to start, unless this is a dry run."""
+
+    moves: Sequence[Move]
+    bytes_per_s: int | None
+    is_dry_run: bool
+
+
+class Copying(msgspec.Struct, frozen=True):
+    """These reassignments are still in progress."""
+
+    ongoing: list[ReassignmentProgress]
+    elapsed_s: float
+
+
+class Completed(msgspec.Struct, frozen=True):
+    """The reassignments that were awaited are complete."""
+
+    elapsed_s: float
+
+
+class Cancelled(msgspec.Struct, frozen=True):
+    """The reassignments of these partitions are cancelled, except for the refused ones."""
+
+    partitions: list[TopicPartition]
+    refused: list[Refusal]
+
+
+Step = Planned | Copying | Completed | Cancelled
+
+
+class Reassigner:
+    """Carries out reassignments in one cluster, and reports their steps to `on_step`."""
+
+    def __init__(
+        self, connections: ProcessConnections, on_step: Callable[[Step], None] = lambda step: None
+    ) -> None:
+        self._connections = connections
+        self._on_step = on_step
+        self.control = connections.control
+        self.cluster = self.control.name
+
+    def _request(self, call: Callable[[Admin], T], failure: str, *also_retried: ErrorCode) -> T:
+        """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
+        with the text `failure` when the cluster refuses it."""
+        from kcluster.client.admin import Admin  # noqa: PLC0415
+        from kcluster.client.connect import over_bus  # noqa: PLC0415
+        from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
+
+        def attempt() -> T:
+            with Admin(over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
+                return call(admin)
+
+        try:
+            return _retry(attempt, TRANSIENT.union(also_retried))
+        except ApiError as error:
+            kind = ClusterTimeout if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
+            raise kind(failure, str(error), f"kcluster status -c {self.cluster}") from None
+
+    # --- state ----------------------------------------------------------------------------
+
+    def image(self) -> ClusterImage:
+        """Read the current metadata of the cluster."""
+        return _retry(self._connections.image)
+
+    def _partitions(self) -> list[PartitionStatus]:
+        description, image = self.control.describe(), self.image()
+        reports = request_broker_reports(self._connections.servers, self.control.states())
+        return build_snapshot(description, image, reports).partitions
+
+    def sizes(self) -> dict[TopicPartition, int]:
+        """Return the size of each partition in bytes, which is that of its largest replica."""
+        return {
+            TopicPartition(status.topic, status.partition): max(
+                (replica.size or 0 for replica in status.replicas), default=0
+            )
+            for status in self._partitions()
+        }
+
+    def progress(self) -> list[ReassignmentProgress]:
+        """Return the progress of all partitions that are being reassigned."""
+        return [_progress_of(status) for status in self._partitions() if status.is_reassigning]
+
+    # --- reassignments --------------------------------------------------------------------
+
+    def start(self, moves: Sequence[Move], bytes_per_s: int | None, *, is_dry_run: bool) -> None:
+        """Start these moves with this throttle. Raises UsageError when one of them is refused."""
+        self._on_step(Planned(moves, bytes_per_s or None, is_dry_run))
+        if is_dry_run or not moves:
+            return
+        if bytes_per_s:
+            self._throttle(moves, bytes_per_s)
+        _check_refusals(self.alter({move.tp: move.target for move in moves}), len(moves))
+
+    def cancel(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+        """Cancel the reassignments of these partitions, and return those that had one. Raises
+        UsageError when the cluster refuses that for a partition."""
+        ongoing = sorted({progress.tp for progress in self.progress()}.intersection(partitions))
+        refusals = self.alter(dict.fromkeys(ongoing))
+        # A reassignment may have become complete since it was listed, which is no error.
+        refused = [r for r in refusals if r.error != ErrorCode.NO_REASSIGNMENT_IN_PROGRESS.name]
+        if not self.progress():
+            self.unthrottle()
+        self._on_step(Cancelled(ongoing, refused))
+        _check_refusals(refused, len(ongoing))
+        return ongoing
+
+    def alter(self, targets: Mapping[TopicPartition, list[int] | None]) -> list[Refusal]:
+        """Request these replicas, or with None the end of a reassignment. Returns the refusals."""
+        from kcluster.client_core import replica_operations  # noqa: PLC0415
+
+        alter = replica_operations.try_alter_partition_reassignments
+        errors = self._request(
+            lambda admin: admin.do(alter(targets)), "no partition was reassigned"
+        )
+        return [Refusal(*tp, error.code.name, error.message or "") for tp, error in errors.items()]
+
+    def wait(
+        self,
+        moves: Sequence[Move],
+        timeout_ms: int,
+        is_complete: Callable[[list[ReassignmentProgress]], bool] | None = None,
+    ) -> None:
+        """Wait until all reassignments are complete, remove the throttle, and elect the preferred
+        leaders of the partitions in `moves`.
+
+        `is_complete` gets the ongoing reassignments, and decides instead when the wait ends. Raises
+        ClusterTimeout after `timeout_ms`, and UsageError when one of `moves` was cancelled."""
+        begun = clock.monotonic()
+        while True:
+            ongoing = self.progress()
+            if is_complete(ongoing) if is_complete else not ongoing and self._are_applied(moves):
+                break
+            elapsed_s = clock.monotonic() - begun
+            self._on_step(Copying(ongoing, elapsed_s))
+            if elapsed_s * 1000 > timeout_ms:
+                raise self._timed_out(ongoing, timeout_ms)
+            clock.sleep(POLL_S)
+        self.unthrottle()
+        if partitions := [move.tp for move in moves]:
+            # Elections that fail are left to the controller, which repeats them regularly.
+            self._request(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
+        self._on_step(Completed(clock.monotonic() - begun))
+
+    def _are_applied(self, moves: Sequence[Move]) -> bool:
+        """Return whether no move is in progress any more. Raises UsageError when a partition has
+        other replicas than its move has asked for."""
+
+        def check() -> bool:
+            image = self._connections.image()
+            states = [(move, state) for move in moves if (state := image.partition(move.tp))]
+            for move, state in states:
+                if set(state.target) != set(move.target):
+                    raise UsageError(
+                        f"{move.tp} has the replicas {state.target}, not {move.target}",
+                        "another program has cancelled or replaced its reassignment",
+                        f"kcluster why {move.tp} -c {self.cluster}",
+                    )
+            return not any(state.adding or state.removing for _, state in states)
+
+        return _retry(check, retry_s=LAG_S)
+
+    def _timed_out(self, ongoing: list[ReassignmentProgress], timeout_ms: int) -> ClusterTimeout:
+        why = "the brokers have not applied the last changes yet"
+        if ongoing:
+            brokers = ", ".join(map(str, ongoing[0].adding or ongoing[0].replicas))
+            why = f"{ongoing[0].tp} waits until these are in sync: {brokers}"
+        count = counted(len(ongoing), "partition")
+        what = f"{count} not yet reassigned after {time_text(timeout_ms)}"
+        return ClusterTimeout(what, why, f"kcluster reassign --wait -c {self.cluster}, or --cancel")
+
+    def unregister(self, broker: int) -> None:
+        """Unregister a broker that has been stopped, unless that has been done already."""
+
+        def call(admin: Admin) -> None:
+            try:
+                admin.unregister_broker(broker)
+            except ApiError as error:
+                if error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
+                    raise
+
+        # The controller refuses with INVALID_REQUEST until it knows that the broker has ended.
+        failure = f"broker {broker} is stopped, but still registered"
+        self._request(call, failure, ErrorCode.INVALID_REQUEST)
+
+    # --- throttles ------------------------------------------------------------------------
+
+    def throttle_ongoing(self, bytes_per_s: int) -> None:
+        """Limit the traffic of the ongoing reassignments. Raises UsageError when there is none."""
+        moves = [progress.move for progress in self.progress()]
+        if not moves:
+            what, why = "there is nothing to throttle", "no partition is being reassigned"
+            raise UsageError(what, why, "kcluster reassign --balance --throttle 10M")
+        self._throttle(moves, bytes_per_s)
+
+    def _throttle(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+        """Limit the traffic of these moves to and from each broker (KIP-73)."""
+        configs = {
+            topic: dict(zip(REPLICAS, replicas, strict=True))
+            for topic, replicas in throttled(moves).items()
+        }
+        configs[""] = dict.fromkeys(RATES, str(bytes_per_s))
+        self._alter_throttles(configs)
+
+    def unthrottle(self) -> bool:
+        """Remove all throttles of reassignments. Returns whether any was set."""
+        if configs := self.throttles():
+            self._alter_throttles(configs)
+        return bool(configs)
+
+    def _alter_throttles(self, configs: Mapping[str, Mapping[str, str | None]]) -> None:
+        from kcluster.client_core.throttle_operations import alter_throttles  # noqa: PLC0415
+
+        self._request(
+            lambda admin: admin.do(alter_throttles(configs)), "the throttle was not changed"
+        )
+
+    def throttles(self) -> dict[str, dict[str, None]]:
+        """Return the throttle configs that are set for each topic, and under "" those for all
+        brokers. Their values are None, so that `alter_throttles` removes them."""
+        image = self.image()
+        configs = {topic: image.overrides(TOPIC_RESOURCE, topic) for topic in image.topics}
+        configs[""] = image.overrides(BROKER_RESOURCE, "")
+        return {
+            topic: dict.fromkeys(names)
+            for topic, overrides in configs.items()
+            if (names := [name for name in RATES + REPLICAS if name in overrides])
+        }
+
+
+def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: float = RETRY_S) -> T:
+    """Return the result of `call`. It is repeated for `retry_s` while it raises UsageError, or an
+    ApiError with one of the `retriable` codes."""
+    deadline = clock.monotonic() + retry_s
+    while True:
+        try:
+            return call()
+        except (UsageError, ApiError) as error:
+            is_final = isinstance(error, ApiError) and error.code not in retriable
+            if is_final or clock.monotonic() > deadline:
+                raise
+        clock.sleep(POLL_S)
+
+
+def _check_refusals(refusals: Sequence[Refusal], requested: int) -> None:
+    if refusals:
+        first = refusals[0]
+        what = f"{len(refusals)} of {counted(requested, 'partition')} refused"
+        why = f"{first.topic}-{first.partition}: {first.message or first.error}"
+        raise UsageError(what, why, "kcluster reassign --status")
+
+
+def _progress_of(status: PartitionStatus) -> ReassignmentProgress:
+    sizes = {replica.broker: replica.size or 0 for replica in status.replicas}
+    whole = max((sizes[id] for id in status.isr), default=0)
+    copied = sum(
+        whole if id in status.isr else min(sizes.get(id, 0), whole) for id in status.adding
+    )
+    replicas = list(sizes), status.adding, status.removing
+    return ReassignmentProgress(
+        status.topic, status.partition, *replicas, copied, whole * len(status.adding)
+    )

@@ -1,0 +1,266 @@
+"""Plans which brokers get the replicas of partitions. Without I/O.
+
+    to_brokers   moves partitions to the given brokers
+    balance      distributes replicas evenly over brokers, and then preferred leaders
+    from_json    reads a plan in the format of Kafka's kafka-reassign-partitions
+
+A plan moves as few replicas as possible. A new replica goes to the broker with the fewest replicas.
+It takes the position of the old replica in the partition's list of replicas, and so also becomes
+the preferred leader if the old one was that.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.cluster.roles import partition_states
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.errors import InvalidInput, UsageError
+
+Assignments = Mapping[TopicPartition, Sequence[int]]
+"""Replicas by partition, the preferred leader first."""
+
+Sizes = Mapping[TopicPartition, int]
+"""The size of each partition in bytes."""
+
+
+class Move(msgspec.Struct, frozen=True):
+    """A change of one partition's replicas, from `before` to `target`."""
+
+    topic: str
+    partition: int
+    before: list[int]
+    target: list[int]
+    size_bytes: int = 0
+    """The size of the partition when the move was planned."""
+
+    @property
+    def tp(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
+
+    @property
+    def adding(self) -> list[int]:
+        return [id for id in self.target if id not in self.before]
+
+    @property
+    def copy_bytes(self) -> int:
+        """How much the new replicas have to copy together."""
+        return self.size_bytes * len(self.adding)
+
+
+def assignments(image: ClusterImage) -> dict[TopicPartition, list[int]]:
+    """The replicas of all partitions. For one that is being reassigned, its new replicas."""
+    return {tp: state.target for tp, state in partition_states(image).items()}
+
+
+def moves(before: Assignments, after: Assignments, sizes: Sizes | None = None) -> list[Move]:
+    """The partitions whose replicas, or their order, differ between `before` and `after`."""
+    return [
+        Move(*tp, list(before[tp]), list(target), (sizes or {}).get(tp, 0))
+        for tp, target in sorted(after.items())
+        if list(before[tp]) != list(target)
+    ]
+
+
+class TooFewBrokers(UsageError):
+    """There are fewer brokers than a partition shall have replicas."""
+
+
+def to_brokers(
+    all: Assignments,
+    partitions: Iterable[TopicPartition],
+    brokers: Collection[int],
+    replicas: int | None = None,
+) -> dict[TopicPartition, list[int]]:
+    """New replicas for `partitions`, on `brokers` only.
+
+    `all` has the current replicas of all partitions. `replicas` is the new replication factor; None
+    keeps that of each partition. Raises TooFewBrokers.
+    """
+    load = Counter(id for ids in all.values() for id in ids)
+    wanted = {}
+    for tp in partitions:
+        have = list(all[tp])
+        count = replicas or len(have)
+        if count > len(brokers):
+            raise TooFewBrokers(
+                f"{tp} cannot have {counted(count, 'replica')} on {_brokers(brokers)}",
+                "a broker holds at most one replica of a partition",
+                "kcluster add-broker, or fewer replicas: kcluster reassign TOPIC --replicas N",
+            )
+        load.subtract(have)
+        kept = [id for id in have if id in brokers][:count]
+        free = [id for id in brokers if id not in kept]
+        chosen: list[int] = []
+        for place in range(count):
+            if place < len(have) and have[place] in kept:
+                chosen.append(have[place])
+            elif len(chosen) + sum(id not in chosen for id in kept) < count:
+                best = min(free, key=lambda broker: (load[broker], broker))
+                free.remove(best)
+                chosen.append(best)
+        chosen += [id for id in kept if id not in chosen]
+        load.update(chosen)
+        wanted[tp] = chosen
+    return wanted
+
+
+def balance(
+    all: Assignments, brokers: Collection[int], sizes: Sizes
+) -> dict[TopicPartition, list[int]]:
+    """New replicas that are distributed evenly over `brokers`, and so are the preferred leaders.
+
+    `all` has the current replicas, `sizes` the size of each partition in bytes. Small partitions
+    are moved first.
+    """
+    wanted = {tp: list(ids) for tp, ids in all.items()}
+    if brokers:
+        _balance_replicas(wanted, brokers, sizes)
+        _balance_leaders(wanted, brokers)
+    return wanted
+
+
+def _balance_replicas(
+    wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int], sizes: Sizes
+) -> None:
+    """Move replicas from the broker with the most to the one with the fewest, until their numbers
+    differ by at most one. So no broker both gives and takes replicas."""
+    load = Counter(id for ids in wanted.values() for id in ids)
+    of_topic = Counter((tp.topic, id) for tp, ids in wanted.items() for id in ids)
+    movable: dict[tuple[int, int], Iterator[TopicPartition]] = {}
+    while True:
+        ordered = sorted(brokers, key=lambda broker: (load[broker], broker))
+        source, target = ordered[-1], ordered[0]
+        if load[source] - load[target] < 2:
+            return
+        if (source, target) not in movable:
+            movable[source, target] = _movable(wanted, source, target, of_topic, sizes)
+        tp = next(movable[source, target])
+        wanted[tp][wanted[tp].index(source)] = target
+        for id, change in ((source, -1), (target, 1)):
+            load[id] += change
+            of_topic[tp.topic, id] += change
+
+
+def _movable(
+    wanted: Mapping[TopicPartition, list[int]],
+    source: int,
+    target: int,
+    of_topic: Counter[tuple[str, int]],
+    sizes: Sizes,
+) -> Iterator[TopicPartition]:
+    """Yields the best partition to move from `source` to `target`, each time for the current
+    `wanted` and `of_topic`. That is the smallest one of the topics that are most uneven between the
+    two brokers."""
+
+    def can_move(tp: TopicPartition) -> bool:
+        return source in wanted[tp] and target not in wanted[tp]
+
+    def rank(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
+        return of_topic[tp.topic, target] - of_topic[tp.topic, source], sizes.get(tp, 0), tp
+
+    largest_first: dict[str, list[TopicPartition]] = {}
+    for tp in sorted(filter(can_move, wanted), key=rank, reverse=True):
+        largest_first.setdefault(tp.topic, []).append(tp)
+    # The heap has the smallest partition of each topic. Moves can only raise a rank, so it is
+    # enough to correct an entry when it comes to the top.
+    heap = sorted(rank(left[-1]) for left in largest_first.values())
+    while heap:
+        _, _, tp = noted = heapq.heappop(heap)
+        left = largest_first[tp.topic]
+        if not can_move(tp):
+            left.pop()
+        elif noted == rank(tp):
+            yield left.pop()
+        if left:
+            heapq.heappush(heap, rank(left[-1]))
+
+
+def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int]) -> None:
+    """Reorder replicas, until no broker can pass a partition to one that leads two fewer."""
+    leads = Counter(ids[0] for ids in wanted.values())
+    # A heap of partitions for each (preferred leader, follower). Partitions that have got another
+    # leader are removed when they come to the top.
+    shared: defaultdict[tuple[int, int], list[TopicPartition]] = defaultdict(list)
+
+    def note(tp: TopicPartition) -> None:
+        leader, *followers = wanted[tp]
+        for follower in followers:
+            heapq.heappush(shared[leader, follower], tp)
+
+    def next_change() -> tuple[TopicPartition, int] | None:
+        ordered = sorted(brokers, key=lambda broker: (leads[broker], broker))
+        for target in ordered:
+            for source in reversed(ordered):
+                while leads[source] - leads[target] >= 2 and shared[source, target]:
+                    tp = heapq.heappop(shared[source, target])
+                    if wanted[tp][0] == source:
+                        return tp, target
+        return None
+
+    for tp in wanted:
+        note(tp)
+    while change := next_change():
+        tp, leader = change
+        leads[wanted[tp][0]] -= 1
+        leads[leader] += 1
+        wanted[tp].remove(leader)
+        wanted[tp].insert(0, leader)
+        note(tp)
+
+
+# --- the format of kafka-reassign-partitions --------------------------------------------------
+
+
+class _FilePartition(msgspec.Struct):
+    topic: str
+    partition: int
+    replicas: list[int]
+
+
+class _File(msgspec.Struct):
+    partitions: list[_FilePartition]
+    version: int = 1
+
+
+def from_json(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
+    """Parse a plan. Raises UsageError when it is not valid; `name` is that of the file."""
+    try:
+        file = msgspec.json.decode(text, type=_File)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        what = f"{name} is not a valid reassignment file"
+        raise InvalidInput(what, str(error), _EXAMPLE) from None
+    wanted: dict[TopicPartition, list[int]] = {}
+    for entry in file.partitions:
+        tp = TopicPartition(entry.topic, entry.partition)
+        if tp in wanted:
+            what = f"{name} contains {tp} twice"
+            raise InvalidInput(what, "each partition may occur once", _EXAMPLE)
+        wanted[tp] = entry.replicas
+    return wanted
+
+
+_EXAMPLE = '{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}'
+
+
+def throttled(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
+    """For each topic, its `leader.` and `follower.replication.throttled.replicas` (KIP-73).
+
+    The first has the previous replicas, which may lead and send; the second has the new replicas.
+    """
+    leaders: dict[str, list[str]] = {}
+    followers: dict[str, list[str]] = {}
+    for move in plan:
+        leaders.setdefault(move.topic, []).extend(f"{move.partition}:{id}" for id in move.before)
+        followers.setdefault(move.topic, []).extend(f"{move.partition}:{id}" for id in move.adding)
+    return {name: (",".join(leaders[name]), ",".join(followers[name])) for name in leaders}
+
+
+def _brokers(ids: Collection[int]) -> str:
+    named = f" ({', '.join(map(str, sorted(ids)))})" if ids else ""
+    return f"{counted(len(ids), 'broker')}{named}"

@@ -1,0 +1,423 @@
+"""Builds the snapshot of a local cluster from what its processes report.
+
+There are three sources: the supervisor (processes), the coordinator or, while it is down, any
+broker (the metadata image with leaders and ISRs), and every broker (the state of its replicas).
+They are queried once (`request_snapshot`), or push their changes (`watch.py`).
+"""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Sequence
+
+import msgspec
+
+from kcluster.basics import clock
+from kcluster.basics.model import COORDINATOR, address_text, topic_id_text
+from kcluster.core.metadata import records
+from kcluster.core.metadata.image import (
+    BROKER_RESOURCE,
+    TOPIC_RESOURCE,
+    BrokerImage,
+    ClusterImage,
+)
+from kcluster.core.metadata.records import PartitionChanged
+from kcluster.errors import UsageError
+from kcluster.observe.held_back import Coordinated, held_back, last_stable_offset
+from kcluster.observe.problems import PartitionCounts, problems
+from kcluster.observe.shortages import shortage_texts
+from kcluster.observe.snapshot import (
+    MIN_ISR,
+    SCHEMA,
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    Key,
+    PartitionStatus,
+    ReplicaStatus,
+    SupervisorStatus,
+)
+from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
+from kcluster.wire import bus, monitoring
+from kcluster.wire import control as c
+
+SECOND_REQUEST_MS = 3_000
+"""The timeout of a second request to brokers that run but did not respond within REQUEST_MS."""
+
+REQUEST_MS = 1_000
+"""The timeout of a request. It is short because a paused process never responds."""
+
+
+class BrokerReport(msgspec.Struct, eq=False):
+    """What one broker has reported: its replicas, problems on its disk, and counters."""
+
+    replicas: dict[Key, monitoring.ReplicaState]
+    notices: list[str] = []
+    counters: monitoring.Counters | None = None
+    transactions: list[monitoring.CoordinatedTransaction] = []
+    is_current: bool = True
+    """False when the broker no longer runs or responds, so that this is its last known state."""
+    changed: set[Key] = msgspec.field(default_factory=set)
+    """Partitions whose replica has changed since the last snapshot."""
+
+    def update(self, message: monitoring.Replicas) -> None:
+        """Apply the changes that the broker has pushed to a watcher."""
+        for own in message.replicas:
+            key = (own.topic, own.partition)
+            self.replicas[key] = own
+            self.changed.add(key)
+        for key in message.gone:
+            self.replicas.pop(key, None)
+            self.changed.add(key)
+        self.notices = message.notices
+        self.counters = message.counters
+        self.transactions = message.transactions
+        self.is_current = True
+
+
+def request_snapshot(control: ControlClient, servers: BusClient) -> ClusterSnapshot:
+    """Query all processes. Raises UsageError when the supervisor does not respond."""
+    description = control.describe()
+    states = [info.state for info in description.processes]
+    image = read_image(servers, states)
+    return build_snapshot(description, image, request_broker_reports(servers, states))
+
+
+def build_snapshot(
+    description: c.Description,
+    image: ClusterImage | None,
+    reports: dict[int, BrokerReport],
+    partitions: Partitions | None = None,
+) -> ClusterSnapshot:
+    """`reports` has an entry for each broker that has ever responded. `partitions` are those of the
+    last snapshot, which saves work. Raises UsageError when an older version of kcluster has started
+    the cluster: its coordinator has another id."""
+    brokers = {info.state.id: info for info in description.processes}
+    coordinator = brokers.pop(COORDINATOR, None)
+    if coordinator is None:
+        name = description.name
+        raise UsageError(
+            f"cluster {name} was started by an older version of kcluster",
+            "this version can stop it and use its data, but not show its state",
+            f"kcluster down -c {name} && kcluster up -c {name}",
+        )
+    now_ms = clock.time_ns() // 1_000_000
+    partitions = partitions or Partitions()
+    if image is not None:
+        partitions.update(image, reports, now_ms, description.options)
+    shortages = [
+        text
+        for id, report in sorted(reports.items())
+        if report.is_current and report.counters is not None
+        for text in shortage_texts(id, report.counters.shortages)
+    ]
+    all_problems = problems(description, image, partitions.counts, reports, shortages)
+    has_brokers = any(info.state.state == "running" for info in brokers.values())
+    unavailable = partitions.counts.offline > 0 or not has_brokers
+    registered = image.brokers if image is not None else {}
+    return ClusterSnapshot(
+        SCHEMA,
+        description.name,
+        "unavailable" if unavailable else "degraded" if all_problems else "ok",
+        all_problems,
+        image.cluster_id if image is not None else "",
+        ",".join(address_text(info.host, info.port) for info in brokers.values()),
+        description.directory,
+        SupervisorStatus(description.supervisor_pid, description.rss_bytes, description.cpu_ms),
+        CoordinatorStatus(
+            coordinator.state.pid or None,
+            coordinator.state.state,
+            coordinator.data_dir,
+            image.next_offset if image is not None else None,
+            coordinator.state.incarnation,
+            coordinator.rss_bytes,
+            coordinator.cpu_ms,
+            coordinator.starts,
+            coordinator.since_ms,
+            coordinator.last_end,
+        ),
+        [
+            _broker(info, registered.get(id), reports.get(id), partitions)
+            for id, info in brokers.items()
+        ],
+        partitions.statuses,
+        now_ms - description.started_ms,
+        [
+            f"broker {id}: {notice}"
+            for id, report in sorted(reports.items())
+            for notice in report.notices
+        ],
+        now_ms,
+        description.events,
+        description.faults,
+        image.clock.ahead_ms if image is not None else 0,
+        _topic_settings(image) if image is not None else {},
+        description.security,
+        schema_registry=description.registry,
+    )
+
+
+def _topic_settings(image: ClusterImage) -> dict[str, dict[str, str]]:
+    return {name: own for (kind, name), own in image.configs.items() if kind == TOPIC_RESOURCE}
+
+
+def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
+    """The metadata image of the coordinator. When that does not respond, the newest image of the
+    brokers; None when nobody responds."""
+    coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
+    for group in (coordinator, running_brokers(states)):
+        responses = servers.ask(group, monitoring.DescribeImage, REQUEST_MS)
+        images = [
+            (message.metadata_offset, payload)
+            for message, payload in responses.values()
+            if isinstance(message, monitoring.Image) and payload
+        ]
+        if images:
+            return image_of(*max(images, key=lambda image: image[0]))
+    return None
+
+
+def image_of(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
+    """The image that a message `monitoring.Image` carries."""
+    image = ClusterImage()
+    for record in records.decode_all(payload[0]):
+        image.replay(record)
+    image.next_offset = metadata_offset
+    return image
+
+
+def request_broker_reports(
+    servers: BusClient, states: list[bus.ProcessState]
+) -> dict[int, BrokerReport]:
+    """Request the report of each running broker, by its id. Brokers that did not respond are left
+    out."""
+    running = running_brokers(states)
+    responses = servers.ask(running, monitoring.DescribeReplicas, REQUEST_MS)
+    if late := [state for state in running if state.id not in responses]:
+        # On a busy machine a response may take longer. A missing response is reported as a problem.
+        responses |= servers.ask(late, monitoring.DescribeReplicas, SECOND_REQUEST_MS)
+    reports = {}
+    for id, (message, _) in sorted(responses.items()):
+        if isinstance(message, monitoring.Replicas):
+            replicas = {(own.topic, own.partition): own for own in message.replicas}
+            reports[id] = BrokerReport(
+                replicas, message.notices, message.counters, message.transactions
+            )
+    return reports
+
+
+PARTITIONS_PER_MS = 1
+PAUSE_MS_MAX = 2_000
+"""After `Partitions` has built the status of some partitions, it waits for a time that depends on
+their number, and then takes new figures. So a large cluster can be watched with little work."""
+
+
+class Partitions:
+    """All partitions, and what is counted over them.
+
+    A caller that builds many snapshots keeps this object, so that only partitions whose replicas
+    have changed are built again.
+    """
+
+    def __init__(self) -> None:
+        self.statuses: list[PartitionStatus] = []
+        """Ordered by topic and number. It is replaced when a partition has changed."""
+        self.counts = PartitionCounts()
+        self.leads: dict[int, int] = {}
+        """For each broker, how many partitions it leads."""
+        self.assigned: dict[int, int] = {}
+        """For each broker, how many replicas it has."""
+        self.lags: dict[int, int] = {}
+        """For each broker, the largest lag of a replica."""
+        self._image: ClusterImage | None = None
+        self._sources: list[tuple[BrokerReport, bool]] = []
+        self._states: dict[Key, PartitionChanged] = {}
+        """The metadata of each partition, in the order of `statuses`."""
+        self._min_isr: dict[str, int] = {}
+        """`min.insync.replicas` of each topic."""
+        self._found: dict[Key, PartitionStatus] = {}
+        self._open: set[Key] = set()
+        """Partitions with an open transaction: their status also depends on its age."""
+        self._due_ms = 0
+
+    def update(
+        self,
+        image: ClusterImage,
+        reports: dict[int, BrokerReport],
+        now_ms: int,
+        options: dict[str, str],
+    ) -> None:
+        """`options` are the settings with which the cluster was started."""
+        sources = [(report, report.is_current) for report in reports.values()]
+        changed: set[Key] = set()
+        if image is not self._image:
+            changed = self._apply_image(image, options)
+        if sources != self._sources:
+            self._sources = sources
+            changed = set(self._states)
+        if not now_ms < self._due_ms <= now_ms + PAUSE_MS_MAX:  # the clock may have been set back
+            changed = changed.union(self._open, *(report.changed for report in reports.values()))
+            self._due_ms = now_ms + min(len(changed) // PARTITIONS_PER_MS, PAUSE_MS_MAX)
+        changed &= self._states.keys()
+        if not changed and len(self.statuses) == len(self._states):
+            return
+        transactions = {
+            each.producer_id: each
+            for report in reports.values()
+            if report.is_current
+            for each in report.transactions
+        }
+        self._open -= changed
+        for key in changed:
+            self._found[key] = self._build_status(key, reports, transactions, now_ms)
+        for report in reports.values():
+            report.changed -= changed
+        self.statuses = [self._found[key] for key in self._states]
+        self._count()
+
+    def _apply_image(self, image: ClusterImage, options: dict[str, str]) -> set[Key]:
+        """Returns the partitions whose metadata differ from those of the last image."""
+        before, self._image = self._states, image
+        self._states = {
+            (name, index): state
+            for name, topic in sorted(image.topics.items())
+            for index, state in sorted(topic.partitions.items())
+        }
+        of_cluster = options | image.overrides(BROKER_RESOURCE, "")
+        min_isr = {
+            name: int((of_cluster | image.overrides(TOPIC_RESOURCE, name)).get(MIN_ISR, 1))
+            for name in image.topics
+        }
+        moved = {name for name, value in min_isr.items() if self._min_isr.get(name) != value}
+        self._min_isr = min_isr
+        for key in before.keys() - self._states.keys():
+            self._found.pop(key, None)
+        return {
+            key
+            for key, state in self._states.items()
+            if key[0] in moved or before.get(key) != state
+        }
+
+    def _build_status(
+        self, key: Key, reports: dict[int, BrokerReport], transactions: Coordinated, now_ms: int
+    ) -> PartitionStatus:
+        state = self._states[key]
+        leading = reports.get(state.leader)
+        leader = leading.replicas.get(key) if leading is not None else None
+        if leader is not None and leader.transaction is not None:
+            self._open.add(key)
+        return PartitionStatus(
+            *key,
+            state.leader,
+            state.leader_epoch,
+            sorted(state.isr),
+            sorted(state.elr),
+            [_replica(id, key, state, reports.get(id), leader) for id in state.replicas],
+            topic_id_text(state.topic_id),
+            state.recovering,
+            state.adding,
+            state.removing,
+            last_stable_offset(leader),
+            held_back(leader, transactions, now_ms),
+            min(self._min_isr[key[0]], len(state.replicas)),
+        )
+
+    def _count(self) -> None:
+        counts = self.counts = PartitionCounts()
+        leads: Counter[int] = Counter()
+        assigned: Counter[int] = Counter()
+        lags: dict[int, int] = {}
+        for partition in self.statuses:
+            leads[partition.leader] += 1
+            counts.offline += partition.is_offline
+            counts.under_replicated += partition.is_under_replicated
+            counts.lossy += partition.may_lack_records
+            for replica in partition.replicas:
+                id = replica.broker
+                assigned[id] += 1
+                if replica.lag is not None and replica.lag >= lags.get(id, 0):
+                    lags[id] = replica.lag
+                if replica.role == "offline" and replica.problem:
+                    name = f"{partition.topic}-{partition.partition}"
+                    counts.failed_logs.append(f"{name} on broker {id}: {replica.problem}")
+        self.leads, self.assigned, self.lags = leads, assigned, lags
+
+
+def _replica(
+    broker: int,
+    key: Key,
+    partition: PartitionChanged,
+    report: BrokerReport | None,
+    leader: monitoring.ReplicaState | None,
+) -> ReplicaStatus:
+    """`leader` is the state of the leader's replica."""
+    is_current = report is not None and report.is_current
+    state = report.replicas.get(key) if report is not None else None
+    is_leader = broker == partition.leader
+    role = "leader" if is_leader else "in-sync" if broker in partition.isr else "behind"
+    if state is None:
+        # A running broker has not created this replica yet: thousands take seconds.
+        return ReplicaStatus(broker, role if is_current else "down")
+    if not is_current:
+        role = "down"
+    elif state.role == "offline":
+        role = "offline"
+    lag = None if leader is None else max(0, leader.log_end_offset - state.log_end_offset)
+    return ReplicaStatus(
+        broker,
+        role,
+        state.log_start_offset,
+        state.log_end_offset,
+        state.high_watermark,
+        lag,
+        state.size_bytes,
+        state.segments,
+        state.problem,
+    )
+
+
+def _broker(
+    info: c.ProcessInfo,
+    registered: BrokerImage | None,
+    report: BrokerReport | None,
+    partitions: Partitions,
+) -> BrokerStatus:
+    id = info.state.id
+    own = report.replicas.values() if report is not None else None
+    disk_used, disk_free = _disk(info.data_dir)
+    return BrokerStatus(
+        id,
+        info.state.pid or None,
+        info.state.state,
+        info.host,
+        info.port,
+        info.data_dir,
+        None if registered is None else registered.is_fenced,
+        info.state.incarnation,
+        None if registered is None else registered.broker_epoch,
+        info.rss_bytes,
+        info.cpu_ms,
+        info.starts,
+        info.since_ms,
+        info.last_end,
+        partitions.leads.get(id, 0),
+        partitions.assigned.get(id, 0),
+        None if own is None else sum([replica.size_bytes for replica in own]),
+        None if own is None else sum([len(replica.segments) for replica in own]),
+        partitions.lags.get(id),
+        report.counters if report is not None and report.is_current else None,
+        None if registered is None else registered.rack,
+        disk_used,
+        disk_free,
+        None if info.recovered is None else info.recovered[1] - info.recovered[0],
+    )
+
+
+def _disk(directory: str) -> tuple[int, int] | tuple[None, None]:
+    """(bytes used, bytes free) on the file system of `directory`."""
+    try:
+        usage = os.statvfs(directory)
+    except OSError:
+        return None, None
+    return (usage.f_blocks - usage.f_bfree) * usage.f_frsize, usage.f_bavail * usage.f_frsize

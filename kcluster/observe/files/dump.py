@@ -1,0 +1,286 @@
+"""Reads any file of a replica or of the coordinator, for `kcluster dump-segment`.
+
+    dump()  yields the entries of the file in order, a Flaw for each damaged part, and a Remark for
+            something unusual that is not damage
+
+The name of a file shows what kind it is. It may have the suffix that a deletion or a compaction
+adds. The decoders are those that a broker uses at its start. If one refuses a text file because of
+its checksum, the lines are shown nevertheless.
+
+Kafka has a similar tool, DumpLogSegments.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from fastcrc import crc32
+
+from kcluster.basics.model import topic_id_text
+from kcluster.core.log import checkpoints, damage, leader_epochs, partition_metadata
+from kcluster.core.log.index import OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES
+from kcluster.core.log.producers import Producers
+from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX
+from kcluster.core.log.transaction_index import TransactionIndex
+from kcluster.core.metadata import snapshot
+from kcluster.core.metadata.metadata_log import COMMITTED_FILE
+from kcluster.errors import CorruptLogError
+from kcluster.observe.files.checked_replica import ReadOnlyFiles
+from kcluster.observe.files.dump_log import (
+    Batch,
+    Flaw,
+    Remark,
+    dump_log,
+    file_offset,
+    show_metadata,
+)
+from kcluster.wire.batch_header import last_offset_of
+from kcluster.wire.records import HEADER, HEADER_BYTES
+
+
+class IndexEntry(msgspec.Struct, frozen=True):
+    offset: int
+    """Last offset of the batch."""
+    position: int
+    """Position of the batch in the log file, in bytes."""
+
+
+class TimeEntry(msgspec.Struct, frozen=True):
+    timestamp: int
+    """Largest timestamp up to this offset, in ms since 1970."""
+    offset: int
+
+
+class AbortedEntry(msgspec.Struct, frozen=True):
+    """An aborted transaction whose marker lies in the segment."""
+
+    producer_id: int
+    first_offset: int
+    marker_offset: int
+    last_stable_offset: int
+    """The end of the marker, or the first offset of a transaction that was still open then."""
+
+
+class TransactionalProducer(msgspec.Struct, frozen=True):
+    """What a producer snapshot says about transactions."""
+
+    producer_id: int
+    producer_epoch: int
+    coordinator_epoch: int
+    """Of the transaction coordinator that wrote its last marker; -1 if there is none."""
+    open_since: int
+    """The first offset of its open transaction; -1 if there is none."""
+
+
+class EpochStart(msgspec.Struct, frozen=True):
+    leader_epoch: int
+    start_offset: int
+
+
+class ProducerBatch(msgspec.Struct, frozen=True):
+    producer_id: int
+    producer_epoch: int
+    first_sequence: int
+    last_sequence: int
+    base_offset: int
+    last_offset: int
+    timestamp: int
+
+
+class CheckpointedOffset(msgspec.Struct, frozen=True):
+    topic: str
+    partition: int
+    offset: int
+
+
+class Fact(msgspec.Struct, frozen=True):
+    """A named value, from a small file or a metadata snapshot."""
+
+    name: str
+    value: Any
+
+
+Entry = (
+    Batch | IndexEntry | TimeEntry | AbortedEntry | EpochStart | ProducerBatch
+    | TransactionalProducer | CheckpointedOffset | Fact | Flaw | Remark
+)  # fmt: skip
+
+_OFFSET_ENTRY: Final = struct.Struct(">II")
+_TIME_ENTRY: Final = struct.Struct(">qI")
+_COMMITTED: Final = struct.Struct(">QI")
+_NEXT_OFFSET: Final = 20
+"""Position of the offset in a metadata snapshot, in bytes."""
+_ADDED_SUFFIX: Final = re.compile(r"\.(deleted|cleaned|swap|tmp)$")
+
+
+def kind_of(name: str) -> str:
+    """The kind of a file with this name, such as "offset index"; "" if it is not known."""
+    name = _ADDED_SUFFIX.sub("", name)
+    if name in _BY_NAME:
+        return _BY_NAME[name][0]
+    return next((kind for suffix, (kind, _) in _BY_SUFFIX.items() if name.endswith(suffix)), "")
+
+
+def dump(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
+    """Yield the entries of a file. `kind_of` must know its name."""
+    name = _ADDED_SUFFIX.sub("", path.name)
+    if name in _BY_NAME:
+        data = path.read_bytes()
+        try:
+            yield from _BY_NAME[name][1](data)
+        except CorruptLogError as error:
+            # The checksum of a text file is wrong, so any of its lines may be damaged.
+            for number, line in enumerate(data.decode("utf-8", "backslashreplace").splitlines(), 1):
+                yield Fact(f"line {number}", line)
+            yield Flaw(0, str(error))
+    elif name.endswith(LOG):
+        yield from dump_log(path, with_records=with_records)
+    else:
+        suffix = next(suffix for suffix in _BY_SUFFIX if name.endswith(suffix))
+        try:
+            yield from _BY_SUFFIX[suffix][1](path)
+        except CorruptLogError as error:
+            yield Flaw(0, str(error))
+
+
+# --- indexes --------------------------------------------------------------------------------
+
+
+def _index(path: Path) -> Iterator[Entry]:
+    data = path.read_bytes()
+    base_offset = max(file_offset(path), 0)
+    files = ReadOnlyFiles(path.parent)
+    # The log of this index has the same suffix, such as .swap during a compaction.
+    log = path.name.replace(INDEX, LOG)
+    has_log = files.size(log) >= 0
+    before = (-1, -1)
+    whole = len(data) - len(data) % OFFSET_ENTRY_BYTES
+    for at in range(0, whole, OFFSET_ENTRY_BYTES):
+        relative, position = _OFFSET_ENTRY.unpack_from(data, at)
+        yield IndexEntry(base_offset + relative, position)
+        if relative <= before[0] or position <= before[1]:
+            yield Flaw(at, f"{_ORDER}: offset {base_offset + relative}")
+        elif has_log and not _ends_at(files, log, position, base_offset + relative):
+            yield Flaw(
+                at,
+                f"{log} has no batch at byte {position} that ends at offset"
+                f" {base_offset + relative}",
+            )
+        before = relative, position
+    if whole < len(data):
+        yield Flaw(whole, f"{len(data) - whole} extra bytes after the last entry")
+
+
+_ORDER: Final = "the entries are not in ascending order"
+
+
+def _ends_at(files: ReadOnlyFiles, log: str, position: int, offset: int) -> bool:
+    head = files.read(log, position, HEADER_BYTES)
+    return len(head) == HEADER_BYTES and last_offset_of(HEADER.unpack(head)) == offset
+
+
+def _time_index(path: Path) -> Iterator[Entry]:
+    data = path.read_bytes()
+    base_offset = max(file_offset(path), 0)
+    before = (-1, -1)
+    whole = len(data) - len(data) % TIME_ENTRY_BYTES
+    for at in range(0, whole, TIME_ENTRY_BYTES):
+        timestamp, relative = _TIME_ENTRY.unpack_from(data, at)
+        yield TimeEntry(timestamp, base_offset + relative)
+        if timestamp <= before[0] or relative <= before[1]:
+            yield Flaw(at, f"{_ORDER}: offset {base_offset + relative}")
+        before = timestamp, relative
+    if whole < len(data):
+        yield Flaw(whole, f"{len(data) - whole} extra bytes after the last entry")
+
+
+def _transaction_index(path: Path) -> Iterator[Entry]:
+    index = TransactionIndex(path.name)
+    index.load(path.read_bytes(), max(file_offset(path), 0))
+    for aborted in index:
+        yield AbortedEntry(*aborted)
+
+
+# --- snapshots ------------------------------------------------------------------------------
+
+
+def _producers(path: Path) -> Iterator[Entry]:
+    producers = Producers.decode(path.read_bytes())
+    for id, (epoch, batches) in producers.view().items():
+        for first, last, base, end, timestamp in batches:
+            yield ProducerBatch(id, epoch, first, last, base, end, timestamp)
+    for id, producer in producers.items():
+        open_since = producers.transactions.open.get(id, -1)
+        if producer.coordinator_epoch >= 0 or open_since >= 0:
+            yield TransactionalProducer(id, producer.epoch, producer.coordinator_epoch, open_since)
+
+
+def _metadata_snapshot(path: Path) -> Iterator[Entry]:
+    image = snapshot.decode_snapshot(path.read_bytes())
+    yield Fact("next_offset", image.next_offset)
+    if image.next_offset != file_offset(path) >= 0:
+        yield Flaw(
+            _NEXT_OFFSET,
+            f"the offset differs from {file_offset(path)} in the file's name; no checksum covers"
+            " these bytes",
+        )
+    for record in image.records():
+        yield Fact(type(record).__name__, show_metadata(record))
+
+
+# --- small files ----------------------------------------------------------------------------
+
+
+def _epochs(data: bytes) -> Iterator[Entry]:
+    for epoch, start_offset in leader_epochs.LeaderEpochs.decode(data).entries():
+        yield EpochStart(epoch, start_offset)
+
+
+def _offsets(data: bytes) -> Iterator[Entry]:
+    for tp, offset in checkpoints.parse_offsets(data).items():
+        yield CheckpointedOffset(tp.topic, tp.partition, offset)
+
+
+def _partition_metadata(data: bytes) -> Iterator[Entry]:
+    yield Fact("topic_id", topic_id_text(partition_metadata.parse_metadata(data)))
+
+
+def _damage_mark(data: bytes) -> Iterator[Entry]:
+    yield Fact("cause", data.decode("utf-8", "backslashreplace"))
+    yield Remark("the log in this directory is damaged; the broker checks it at its next start")
+
+
+def _committed_offset(data: bytes) -> Iterator[Entry]:
+    if len(data) != _COMMITTED.size:
+        yield Flaw(0, f"the file has {len(data)} bytes instead of {_COMMITTED.size}")
+        return
+    offset, crc = _COMMITTED.unpack(data)
+    yield Fact("committed_offset", offset)
+    if crc32.iscsi(data[:8]) != crc:
+        yield Flaw(8, "the checksum is wrong")
+
+
+_BY_NAME: Final[dict[str, tuple[str, Callable[[bytes], Iterator[Entry]]]]] = {
+    leader_epochs.FILE_NAME: ("leader epochs", _epochs),
+    checkpoints.RECOVERY_POINTS: ("recovery points", _offsets),
+    checkpoints.HIGH_WATERMARKS: ("high watermarks", _offsets),
+    checkpoints.LOG_STARTS: ("log starts", _offsets),
+    checkpoints.FIRST_DIRTY: ("first dirty offsets", _offsets),
+    partition_metadata.FILE_NAME: ("topic id", _partition_metadata),
+    damage.FILE_NAME: ("a mark of damage", _damage_mark),
+    COMMITTED_FILE: ("committed offset", _committed_offset),
+}
+_BY_SUFFIX: Final[dict[str, tuple[str, Callable[[Path], Iterator[Entry]]]]] = {
+    LOG: ("log", dump_log),
+    INDEX: ("offset index", _index),
+    TIME_INDEX: ("time index", _time_index),
+    TXN_INDEX: ("aborted transactions", _transaction_index),
+    SNAPSHOT: ("producers", _producers),
+    snapshot.SUFFIX: ("metadata snapshot", _metadata_snapshot),
+}
+NAMES: Final = (*(f"*{suffix}" for suffix in _BY_SUFFIX), *_BY_NAME)

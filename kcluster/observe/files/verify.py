@@ -1,0 +1,316 @@
+"""Checks all files of a cluster, running or stopped, for `kcluster verify`.
+
+    each replica        CRC, offsets and epochs of every batch; indexes and other small files (see
+                        `verify_log`)
+    in-sync replicas    must be identical below the high watermark. Replicas of a compacted topic
+                        are compared record by record, because each broker compacts its own log
+                        (see `verify_compacted`). So are those of a topic that was compacted before
+                        its settings changed.
+    coordinator         its metadata log and snapshots
+
+On a running cluster, each log is checked up to the end that its broker has reported at the start,
+because the file grows. Partitions that seem damaged are checked again, with new reports. Retention,
+compaction or truncation may have changed the files meanwhile, but real damage is found each time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, NamedTuple, TypeVar
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, TopicPartition
+from kcluster.config.settings import Settings
+from kcluster.core.log import checkpoints
+from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
+from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
+from kcluster.core.metadata.records import PartitionChanged
+from kcluster.core.turn import Turn
+from kcluster.errors import CorruptLogError
+from kcluster.observe.files.checked_replica import (
+    CheckedReplica,
+    Damage,
+    ReadOnlyFiles,
+    StoredBatch,
+)
+from kcluster.observe.files.segments import data_dir
+from kcluster.observe.files.verify_compacted import CompactedLog, differences
+from kcluster.observe.files.verify_log import check_log
+from kcluster.wire.monitoring import ReplicaState
+
+T = TypeVar("T")
+ReplicaStates = dict[int, dict[tuple[str, int], ReplicaState]]
+"""What the brokers report, as {broker: {(topic, partition): state}}."""
+Checkpoints = dict[tuple[int, str], dict[TopicPartition, int]]
+"""The offsets in the checkpoint files, by broker and name of the file."""
+
+SCHEMA: Final = 1
+
+RECHECKS: Final = 3
+"""How often the same damage must be found again in a running cluster before it is reported."""
+
+
+class Report(msgspec.Struct):
+    """What `kcluster verify -o json` prints."""
+
+    schema: int
+    name: str
+    is_running: bool
+    partitions: int = 0
+    replicas: int = 0
+    segments: int = 0
+    batches: int = 0
+    bytes: int = 0
+    damage: list[Damage] = []
+    notes: list[str] = []
+    """Findings that are not damage, such as an unfinished write that the next start removes, or a
+    replica that is not in sync."""
+
+
+class Cluster(msgspec.Struct):
+    """The cluster to check."""
+
+    name: str
+    directory: Path
+    brokers: list[int]
+    image: ClusterImage
+    replica_states: Callable[[], ReplicaStates] | None = None
+    """Asks all brokers for the states of all their replicas. None if the cluster is stopped."""
+    options: dict[str, str] = {}
+    """The settings with which the brokers were started."""
+
+    def is_compacted(self, topic: str, broker: int) -> bool:
+        """Whether this broker compacts the topic, by a setting of the topic or by its default."""
+        settings, overrides = Settings(self.options), self.image.overrides
+        settings.dynamic = overrides(BROKER_RESOURCE, "") | overrides(BROKER_RESOURCE, str(broker))
+        return "compact" in settings.topic_text("cleanup.policy", overrides(TOPIC_RESOURCE, topic))
+
+
+class _Checked(NamedTuple):
+    """The result of one check of a partition."""
+
+    replicas: list[CheckedReplica]
+    batches: int
+    damage: set[Damage]
+
+
+def read_metadata(directory: Path) -> ClusterImage:
+    """The metadata in the directory of a stopped coordinator. CorruptLogError if it is damaged."""
+    return MetadataLog(ReadOnlyFiles(directory), 0).load(Turn())
+
+
+def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = None) -> Report:
+    """Check a cluster. `progress` is called with (partition, checked bytes, all bytes)."""
+    report = Report(SCHEMA, cluster.name, cluster.replica_states is not None)
+    _check_coordinator(cluster, report)
+    stored = _check_checkpoints(cluster, report)
+    partitions = {
+        TopicPartition(name, index): (topic, state)
+        for name, topic in sorted(cluster.image.topics.items())
+        for index, state in sorted(topic.partitions.items())
+    }
+    total = sum(path.stat().st_size for path in cluster.directory.glob("broker-*/*/*.log"))
+
+    def check(tp: TopicPartition, reported: ReplicaStates) -> _Checked:
+        topic, state = partitions[tp]
+        replicas, high_watermark = _replicas(cluster, topic, state, stored, reported)
+        batches = _check_partition(cluster, topic, replicas, high_watermark)
+        return _Checked(replicas, batches, {damage for each in replicas for damage in each.found})
+
+    reported = cluster.replica_states() if cluster.replica_states is not None else {}
+    results: dict[TopicPartition, _Checked] = {}
+    done = 0
+    for tp in partitions:
+        if progress is not None:
+            progress(str(tp), done, total)
+        results[tp] = check(tp, reported)
+        done += sum(replica.size for replica in results[tp].replicas)
+    for attempt in range(RECHECKS):
+        suspected = [tp for tp, result in results.items() if result.damage]
+        if not suspected or cluster.replica_states is None:
+            break
+        reported = cluster.replica_states()
+        for tp in suspected:
+            again = check(tp, reported)
+            # The findings of the first check do not count. Its reports may have been old, and a
+            # false finding can hide a real one later in the log.
+            if attempt:
+                again.damage.intersection_update(results[tp].damage)
+            results[tp] = again
+    for replicas, batches, damage in results.values():
+        report.partitions += 1
+        report.replicas += len(replicas)
+        report.batches += batches
+        report.segments += sum(replica.segments for replica in replicas)
+        report.bytes += sum(replica.size for replica in replicas)
+        report.damage += sorted(damage)
+        report.notes += [note for replica in replicas for note in replica.notes]
+    if progress is not None:
+        progress("", total, total)
+    return report
+
+
+def _replicas(
+    cluster: Cluster,
+    topic: TopicImage,
+    state: PartitionChanged,
+    stored: Checkpoints,
+    reported: ReplicaStates,
+) -> tuple[list[CheckedReplica], int]:
+    """The replicas that can be checked, and the offset below which they must be identical."""
+    tp = TopicPartition(topic.name, state.partition)
+    replicas, high_watermarks = [], []
+    for broker in state.replicas:
+        own = reported.get(broker, {}).get((tp.topic, tp.partition))
+        if own is not None and own.role == "offline":
+            continue
+        if own is not None:
+            is_in_sync, start, end = own.is_in_sync, own.log_start_offset, own.log_end_offset
+            high_watermarks.append(own.high_watermark)
+        else:
+            is_in_sync, end = broker in state.isr, -1
+            start = stored.get((broker, checkpoints.LOG_STARTS), {}).get(tp, 0)
+            high_watermarks.append(stored.get((broker, checkpoints.HIGH_WATERMARKS), {}).get(tp, 0))
+        directory = data_dir(cluster.directory, broker)
+        replicas.append(
+            CheckedReplica(tp, broker, directory, directory.name, topic.id, is_in_sync, end, start)
+        )
+    # Brokers report one after the other, so a follower may have reported an earlier state.
+    ends = [replica.end for replica in replicas if replica.is_in_sync and replica.is_running]
+    return replicas, min([max(high_watermarks, default=0), *ends])
+
+
+def _check_partition(
+    cluster: Cluster, topic: TopicImage, replicas: list[CheckedReplica], high_watermark: int
+) -> int:
+    """Check and compare the replicas. Returns the number of checked batches."""
+    is_compacted = any(cluster.is_compacted(topic.name, each.broker) for each in replicas)
+    if not is_compacted and not topic.name.startswith("__"):
+        batches = _compare_bytes(replicas, high_watermark)
+        if not any(each.was_compacted for each in replicas):
+            return batches
+        replicas[:] = [each.unchecked() for each in replicas]
+    return _compare_records(replicas, high_watermark)
+
+
+# --- byte by byte -------------------------------------------------------------------------
+
+
+def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
+    """Compare all replicas, batch by batch. Each in-sync replica is compared with the content that
+    most of them have. A replica that begins at a higher offset, because of retention, is compared
+    from there on."""
+    walks = {replica.broker: check_log(replica) for replica in replicas}
+    heads: dict[int, StoredBatch | None] = {id: next(walk, None) for id, walk in walks.items()}
+    by_id = {replica.broker: replica for replica in replicas}
+    batches = 0
+    differs: set[int] = set()
+    while any(head is not None for head in heads.values()):
+        offset = min(head.base_offset for head in heads.values() if head is not None)
+        here = {id: h for id, h in heads.items() if h is not None and h.base_offset == offset}
+        held: dict[int, bytes] = {}
+        for id, batch in here.items():
+            replica = by_id[id]
+            batches += 1
+            if id not in differs and replica.is_in_sync and batch.last_offset < high_watermark:
+                files = ReadOnlyFiles(replica.data_dir)
+                held[id] = files.read(batch.path, batch.position, batch.size)
+            heads[id] = next(walks[id], None)
+        most = _most_agreed(held, lambda one, other: one == other)
+        for id, data in held.items():
+            if data != held[most]:
+                at = here[id].position + _first_difference(data, held[most])
+                by_id[id].add(here[id].path, f"differs from broker {most}", offset, at)
+                differs.add(id)
+    _check_ends(replicas, high_watermark)
+    return batches
+
+
+def _most_agreed(held: dict[int, T], agree: Callable[[T, T], bool]) -> int:
+    """The first broker whose content agrees with that of most brokers; -1 if there is none."""
+    return max(
+        held,
+        key=lambda broker: sum(agree(held[broker], other) for other in held.values()),
+        default=-1,
+    )
+
+
+def _first_difference(one: bytes, other: bytes) -> int:
+    pairs = enumerate(zip(one, other, strict=False))
+    return next((at for at, (a, b) in pairs if a != b), min(len(one), len(other)))
+
+
+def _check_ends(replicas: list[CheckedReplica], high_watermark: int) -> None:
+    for replica in replicas:
+        end = replica.checked_end
+        if replica.found:
+            continue
+        if end < high_watermark and replica.is_in_sync and not replica.is_running:
+            what = f"ends at offset {end}, below the high watermark {high_watermark}"
+            replica.add(str(replica.tp), what, end)
+        elif end < high_watermark and not replica.is_in_sync:
+            replica.notes.append(
+                f"{replica.name}/{replica.tp}: not in sync, ends at offset {end}; the high"
+                f" watermark is {high_watermark}"
+            )
+
+
+# --- record by record ---------------------------------------------------------------------
+
+
+def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int:
+    """Compare the replicas of a compacted topic. Each in-sync replica without damage is compared
+    with the one that agrees with most of them."""
+    logs = [CompactedLog(replica, high_watermark) for replica in replicas]
+    differing = differences(logs)
+    sound = {
+        log.replica.broker: log for log in logs if log.replica.is_in_sync and not log.replica.found
+    }
+    most = _most_agreed(
+        sound, lambda one, other: (one.replica.broker, other.replica.broker) not in differing
+    )
+    for id, log in sound.items():
+        if (id, most) in differing:
+            what, offset = differing[id, most]
+            path, position = log.place_of(offset)
+            log.replica.add(path, f"{what} broker {most}", offset, position)
+    _check_ends(replicas, high_watermark)
+    return sum(log.batches for log in logs)
+
+
+# --- metadata log and checkpoints ---------------------------------------------------------
+
+
+def _check_coordinator(cluster: Cluster, report: Report) -> None:
+    turn = Turn()
+    try:
+        MetadataLog(ReadOnlyFiles(cluster.directory / "coordinator"), 0).load(turn)
+    except CorruptLogError as error:
+        report.damage.append(Damage("", -1, COORDINATOR, f"coordinator/{DIRECTORY}", str(error)))
+    if cluster.replica_states is None:
+        report.notes += [f"coordinator: {trace.text}" for trace in turn.traces]
+
+
+def _check_checkpoints(cluster: Cluster, report: Report) -> Checkpoints:
+    """Check the checkpoint files, and return the offsets in those that are not damaged."""
+    stored: Checkpoints = {}
+    for broker in cluster.brokers:
+        directory = data_dir(cluster.directory, broker)
+        for name in (
+            checkpoints.RECOVERY_POINTS, checkpoints.HIGH_WATERMARKS, checkpoints.LOG_STARTS,
+            checkpoints.FIRST_DIRTY,
+        ):  # fmt: skip
+            try:
+                data = ReadOnlyFiles(directory).read(name, 0, 64 << 20)
+                stored[broker, name] = checkpoints.parse_offsets(data)
+            except CorruptLogError as error:
+                path = f"{directory.name}/{name}"
+                report.damage.append(Damage("", -1, broker, path, str(error)))
+        report.notes += [
+            f"{directory.name}/{path.name}: the metadata does not know this partition, so the"
+            " broker has set it aside"
+            for path in directory.glob("*-stray")
+        ]
+    return stored

@@ -1,0 +1,142 @@
+"""Compares the replicas of a compacted topic record by record, below the high watermark.
+
+Records with the same offset must be identical, and each replica must have the last record of each
+key. Tombstones may be missing, because each broker deletes them at a time of its own; so may the
+records of aborted transactions, the markers, and the records below the log start of a replica.
+
+The replicas are read side by side, so only one batch of each is in memory. A key is doubtful while
+some replica lacks its newest record, and a hash of it is kept for that time. If keys are still
+doubtful at the end, the replicas are read again to find the last record of those keys in each.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import groupby, permutations
+from operator import itemgetter
+
+from kcluster.errors import RemoteProtocolError
+from kcluster.observe.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
+from kcluster.observe.files.verify_log import check_log
+from kcluster.observe.files.verify_transactions import OpenTransactions
+from kcluster.wire.batch_header import Field
+from kcluster.wire.records import CONTROL, TRANSACTIONAL, Record, read_records
+
+Differences = dict[tuple[int, int], tuple[str, int]]
+"""(text, offset) of the first difference, by (broker, other broker). The id of the other broker has
+to be added to the text."""
+
+
+class CompactedLog:
+    """Reads the records of one replica that must also be in the others."""
+
+    def __init__(self, replica: CheckedReplica, high_watermark: int) -> None:
+        self.replica = replica
+        self.batches = 0
+        """Number of batches that `check` has read."""
+        self._high_watermark = high_watermark
+        self._files = ReadOnlyFiles(replica.data_dir)
+
+    def check(self) -> Iterator[tuple[int, int, Record]]:
+        """Yields (offset, broker, record) in order, and adds damage to the replica."""
+        broker = self.replica.broker
+        for batch in check_log(self.replica):
+            self.batches += 1
+            for record in self._records(self.replica, batch):
+                yield record.offset, broker, record
+
+    def last_offsets(self, hashes: set[int]) -> dict[bytes | None, int]:
+        """Offset of the last record of each key that has one of these hashes, without keys whose
+        last record is a tombstone."""
+        last: dict[bytes | None, int] = {}
+        copy = self.replica.unchecked()
+        for batch in check_log(copy):
+            for record in self._records(copy, batch):
+                if record.value is None:
+                    last.pop(record.key, None)
+                elif hash(record.key) in hashes:
+                    last[record.key] = record.offset
+        return last
+
+    def place_of(self, offset: int) -> tuple[str, int]:
+        """(path, position) of the batch that has this record; (directory, -1) if there is none."""
+        copy = self.replica.unchecked()
+        batch = next((each for each in check_log(copy) if each.last_offset >= offset), None)
+        if batch is not None and any(each.offset == offset for each in self._records(copy, batch)):
+            return batch.path, batch.position
+        return str(self.replica.tp), -1
+
+    def _records(self, replica: CheckedReplica, batch: StoredBatch) -> list[Record]:
+        attributes = batch.header[Field.ATTRIBUTES]
+        if attributes & CONTROL:
+            return []
+        try:
+            records = read_records(self._files.read(batch.path, batch.position, batch.size))
+        except RemoteProtocolError as error:
+            replica.add(batch.path, str(error), batch.base_offset, batch.position)
+            return []
+        if attributes & TRANSACTIONAL and batch.base_offset in self._aborted:
+            return []
+        return [record for record in records if record.offset < self._high_watermark]
+
+    @cached_property
+    def _aborted(self) -> set[int]:
+        """The base offsets of aborted batches. Their markers come later in the log, so it is read
+        one more time if it has transactions."""
+        transactions = OpenTransactions(self._files)
+        return {
+            aborted.base_offset
+            for batch in check_log(self.replica.unchecked())
+            if batch.last_offset < self._high_watermark
+            for aborted in transactions.add(batch)
+        }
+
+
+def differences(logs: Sequence[CompactedLog]) -> Differences:
+    """Check all these logs, and compare those that are in sync. What the result says about a
+    replica with damage has no meaning."""
+    compared = [log for log in logs if log.replica.is_in_sync]
+    for log in logs:
+        if not log.replica.is_in_sync:
+            for _ in log.check():
+                pass
+    differing: Differences = {}
+    doubtful: set[int] = set()
+    for offset, held in _side_by_side(compared):
+        first, *others = held.values()
+        if others.count(first) < len(others):
+            for pair in permutations(held, 2):
+                if held[pair[0]] != held[pair[1]]:
+                    differing.setdefault(pair, ("differs from", offset))
+            doubtful.update(hash(record.key) for record in held.values())
+        elif len(held) == len(compared) or _sound(compared).keys() <= held.keys():
+            doubtful.discard(hash(first.key))
+        else:
+            doubtful.add(hash(first.key))
+    if not doubtful:
+        return differing
+    last = {broker: log.last_offsets(doubtful) for broker, log in _sound(compared).items()}
+    starts = {log.replica.broker: log.replica.start for log in compared}
+    for one, other in permutations(last, 2):
+        start = max(starts[one], starts[other])
+        either = last[one].items() ^ last[other].items()
+        if unequal := [(key, offset) for key, offset in either if offset >= start]:
+            key, _ = min(unequal, key=itemgetter(1))
+            offset = max(last[one].get(key, -1), last[other].get(key, -1))
+            what = f"the last record of key {key!r} is not that of"
+            differing.setdefault((one, other), (what, offset))
+    return differing
+
+
+def _sound(logs: Iterable[CompactedLog]) -> dict[int, CompactedLog]:
+    """The logs in which no damage was found so far, by broker."""
+    return {log.replica.broker: log for log in logs if not log.replica.found}
+
+
+def _side_by_side(logs: Iterable[CompactedLog]) -> Iterator[tuple[int, dict[int, Record]]]:
+    """Yields each offset in order, with the record of each broker that has one there."""
+    merged = heapq.merge(*(log.check() for log in logs))
+    for offset, same in groupby(merged, itemgetter(0)):
+        yield offset, {broker: record for _, broker, record in same}

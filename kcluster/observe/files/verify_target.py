@@ -1,0 +1,38 @@
+"""Finds what `verify` needs to know about a cluster of this machine, whether it runs or not."""
+
+from __future__ import annotations
+
+from kcluster.errors import CheckFailed, CorruptLogError, UsageError
+from kcluster.observe.build_status import read_image, request_broker_reports
+from kcluster.observe.files.verify import Cluster, ReplicaStates, read_metadata
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect, holder, recorded_cluster
+
+
+def target_of(name: str) -> Cluster:
+    """Raises UsageError when the metadata of the cluster cannot be read."""
+    directory, recorded = recorded_cluster(name)
+    brokers = [broker.id for broker in recorded.brokers]
+    if holder(directory) is not None:
+        control, servers = connect(name), BusClient()
+        image = read_image(servers, control.states())
+        if image is None:
+            raise UsageError(f"no process of cluster {name} answers",
+                             "its metadata comes from the coordinator or a broker",
+                             f"kcluster status -c {name}")  # fmt: skip
+
+        def replica_states() -> ReplicaStates:
+            states = control.states()
+            return {
+                id: report.replicas
+                for id, report in request_broker_reports(servers, states).items()
+            }
+
+        return Cluster(name, directory, brokers, image, replica_states, recorded.options)
+    try:
+        image = read_metadata(directory / "coordinator")
+    except CorruptLogError as error:
+        raise CheckFailed(
+            "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
+        ) from error  # fmt: skip
+    return Cluster(name, directory, brokers, image, options=recorded.options)

@@ -1,0 +1,101 @@
+"""Which records of share groups were not accepted, by whom and why, from the journal. No I/O.
+
+Members get records in ranges, which become shorter as some of their records are accepted. The
+earlier deliveries of a range are therefore those of the last range that overlaps it and has a lower
+delivery count.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import counted, printable
+from kcluster.core import traces as t
+from kcluster.core.rebalance_texts import offsets_text, return_text
+from kcluster.observe.event_traces import trace_of
+from kcluster.wire.events import ClusterEvent
+
+TYPE: Final = "share"
+"""The type of the events about such records."""
+
+SEARCHED: Final = 100
+"""An earlier delivery is searched among so many events of its group and partition."""
+
+SHOWN: Final = 10
+"""How many ranges are put into words."""
+
+
+class Delivery(msgspec.Struct, frozen=True):
+    """A delivery that has not ended with an acceptance."""
+
+    at_ms: int
+    """The wall clock time of its end."""
+    count: int
+    member: str
+    cause: str
+    """A value of `traces.Returned`."""
+
+
+class ReturnedRecords(msgspec.Struct, frozen=True):
+    """Consecutive records that were not accepted in the same deliveries."""
+
+    group: str
+    topic: str
+    partition: int
+    first_offset: int
+    last_offset: int
+    delivery_limit: int
+    is_archived: bool
+    deliveries: list[Delivery]
+    """The oldest comes first. Some are missing if very many records came back at their time."""
+
+    @property
+    def last(self) -> Delivery:
+        return self.deliveries[-1]
+
+
+def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
+    """The ranges that were delivered most often come first, and of those the newest. `events` are
+    in journal order."""
+    ranges: dict[int, ReturnedRecords] = {}
+    recent: defaultdict[tuple[str, str, int], deque[tuple[int, ReturnedRecords]]]
+    recent = defaultdict(lambda: deque(maxlen=SEARCHED))
+    for event in events:
+        if event.type != TYPE or not isinstance(now := trace_of(event), t.RecordsReturned):
+            continue
+        earlier = recent[now.group, now.topic, now.partition]
+        deliveries = [Delivery(event.at_ms, now.delivery_count, now.member, now.cause)]
+        for seq, each in earlier:
+            if each.first_offset <= now.last_offset and now.first_offset <= each.last_offset:
+                # Otherwise the offsets of the group were reset, and the count has begun again.
+                if each.last.count < now.delivery_count and not each.is_archived:
+                    deliveries[:0] = each.deliveries
+                    ranges.pop(seq, None)
+                break
+        ranges[event.seq] = ReturnedRecords(
+            now.group, now.topic, now.partition, now.first_offset, now.last_offset,
+            now.delivery_limit, now.is_archived, deliveries,
+        )  # fmt: skip
+        earlier.appendleft((event.seq, ranges[event.seq]))
+    return sorted(ranges.values(), key=lambda each: (-each.last.count, -each.last.at_ms))
+
+
+def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
+    """(time, kind, text) of the lines about the first ranges. The kinds are those of
+    `rebalances.Said`."""
+    for each in ranges[:SHOWN]:
+        what = f"{each.topic}-{each.partition} {offsets_text(each.first_offset, each.last_offset)}"
+        end = "archived" if each.is_archived else "came back"
+        count = f"after delivery {each.last.count} of {each.delivery_limit}"
+        yield each.last.at_ms, "head", printable(f"{what} in group {each.group}: {end} {count}")
+        for delivery in each.deliveries:
+            kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
+            text = f"delivery {delivery.count}: {return_text(delivery.cause, delivery.member)}"
+            yield delivery.at_ms, kind, printable(text)
+    if len(ranges) > SHOWN:
+        more = counted(len(ranges) - SHOWN, "more range")
+        yield None, "summary", f"and {more} of records; they are events of the type {TYPE}"

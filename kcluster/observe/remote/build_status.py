@@ -1,0 +1,140 @@
+"""Makes a `ClusterSnapshot` of what is known about any Kafka cluster."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from kcluster.basics.model import address_text, printable, topic_id_text
+from kcluster.observe.problems import PartitionCounts, partition_problems
+from kcluster.observe.remote import offsets
+from kcluster.observe.remote.state import ClusterState, Partition
+from kcluster.observe.snapshot import (
+    SCHEMA,
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    ExternalStatus,
+    PartitionStatus,
+    ReplicaStatus,
+    SupervisorStatus,
+)
+
+HELD_MS = 1_000
+"""A transaction is shown when it has been open for this long."""
+
+
+def compose(
+    state: ClusterState, name: str, bootstrap: str, unknown: dict[str, str], at_ms: int
+) -> ClusterSnapshot:
+    """`at_ms` is the wall clock time."""
+    statuses = []
+    rates: dict[str, dict[int, float]] = {}
+    responding = {id for id, each in state.brokers.items() if each.responds}
+    for each in state.partitions:
+        each.status = each.status or _partition(state, each, at_ms)
+        statuses.append(each.status)
+        if each.records_per_s is not None and each.status.leader in responding:
+            rates.setdefault(each.topic, {})[each.number] = each.records_per_s
+    brokers = _brokers(state, statuses)
+    silent = {id: each.silence for id, each in state.brokers.items() if each.silence}
+    counts = PartitionCounts(
+        sum(each.is_offline for each in statuses),
+        sum(each.is_under_replicated for each in statuses),
+    )
+    of_brokers = [f"broker {b.id} is {b.state}" for b in brokers if b.state != "running"]
+    of_brokers += [
+        printable(
+            f"broker {b.id} at {address_text(b.host, b.port)} does not answer: {silent[b.id]}"
+        )
+        for b in brokers
+        if b.id in silent
+    ]
+    problems = partition_problems(counts, of_brokers)
+    is_cut_off = all(each.id in silent for each in brokers if each.state == "running")
+    return ClusterSnapshot(
+        SCHEMA,
+        name,
+        "unavailable" if counts.offline or is_cut_off else "degraded" if problems else "ok",
+        problems,
+        state.cluster_id or "",
+        bootstrap,
+        "",
+        SupervisorStatus(0),
+        CoordinatorStatus(None, "unknown", ""),
+        brokers,
+        statuses,
+        at_ms=at_ms,
+        events=dict(state.counts),
+        topic_settings={
+            name: each.settings for name, each in state.topics.items() if each.settings
+        },
+        external=ExternalStatus(
+            state.every_ms,
+            state.controller,
+            unknown,
+            offsets.slices(state) * offsets.ROUND_MS,
+            rates,
+            silent,
+        ),
+    )
+
+
+def _partition(state: ClusterState, partition: Partition, at_ms: int) -> PartitionStatus:
+    described, topic, held = partition.described, state.topics[partition.topic], partition.held_back
+    return PartitionStatus(
+        partition.topic,
+        partition.number,
+        described.leader_id,
+        described.leader_epoch,
+        described.isr_nodes,
+        [id for id in partition.elr if id not in described.isr_nodes],
+        [_replica(state, partition, id) for id in described.replica_nodes],
+        topic_id_text(topic.id) if any(topic.id) else "",
+        adding=partition.adding,
+        removing=partition.removing,
+        last_stable_offset=partition.last_stable_offset,
+        held_back=held if held is not None and at_ms - held.since_ms >= HELD_MS else None,
+        min_isr=min(topic.min_isr or 1, len(described.replica_nodes)),
+    )
+
+
+def _replica(state: ClusterState, partition: Partition, id: int) -> ReplicaStatus:
+    described, broker = partition.described, state.brokers.get(id)
+    end, _ = partition.ends.get(id, (None, 0))
+    size = partition.sizes.get(id)
+    if id == described.leader_id:
+        high_watermark = partition.high_watermark
+        if high_watermark is not None:
+            end = max(end or 0, high_watermark)
+        lag = None if end is None else 0
+        return ReplicaStatus(id, "leader", partition.log_start, end, high_watermark, lag, size)
+    if broker is None or not broker.is_listed:
+        role = "down"
+    elif id in described.offline_replicas:
+        role = "offline"
+    else:
+        role = "in-sync" if id in described.isr_nodes else "behind"
+    return ReplicaStatus(id, role, log_end=end, lag=partition.lags.get(id), size=size)
+
+
+def _brokers(state: ClusterState, partitions: list[PartitionStatus]) -> list[BrokerStatus]:
+    leads = Counter(each.leader for each in partitions)
+    replicas: dict[int, list[ReplicaStatus]] = {id: [] for id in state.brokers}
+    for partition in partitions:
+        for replica in partition.replicas:
+            replicas.setdefault(replica.broker, []).append(replica)
+    brokers = []
+    for id, each in sorted(state.brokers.items()):
+        sizes = [own.size for own in replicas[id] if own.size is not None]
+        lags = [own.lag for own in replicas[id] if own.lag is not None and own.role != "leader"]
+        status = "running" if each.is_listed else "fenced" if each.is_fenced else "gone"
+        brokers.append(
+            BrokerStatus(
+                id, None, status, each.host, each.port, "",
+                is_fenced=None if status == "gone" else each.is_fenced, leads=leads[id],
+                replicas=len(replicas[id]), size=sum(sizes) if sizes else None,
+                max_lag=max(lags, default=None), rack=each.rack, disk_used=each.disk_used,
+                disk_free=each.disk_free,
+            )
+        )  # fmt: skip
+    return brokers

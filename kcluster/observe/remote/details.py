@@ -1,0 +1,153 @@
+"""The queries about sizes, settings, the controller, reassignments and eligible leaders."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from kcluster.basics.model import counted
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.operations import TOPIC
+from kcluster.errors import DENIALS
+from kcluster.observe.remote.query import (
+    REFUSALS,
+    REFUSED_MS,
+    Channel,
+    Refused,
+    Unsupported,
+    check,
+    lacks,
+)
+from kcluster.observe.remote.state import ClusterState, Partition
+from kcluster.observe.snapshot import MIN_ISR
+from kcluster.wire.messages import describe_quorum_request as quorum
+from kcluster.wire.messages import describe_topic_partitions as described
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
+from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
+from kcluster.wire.messages.describe_log_dirs import DescribeLogDirsRequest
+from kcluster.wire.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
+
+OF_CLUSTER: Final = "DESCRIBE on the cluster"
+
+SETTINGS_POLLS: Final = 30
+"""The settings of a topic are asked for once in so many polls of the metadata."""
+TOPICS_PER_REQUEST: Final = 200
+
+SET_FOR_TOPIC: Final = 1
+LEADER_AND_ISR: Final = 4
+"""The key of a request that only brokers with ZooKeeper have."""
+
+
+def sizes(state: ClusterState, channel: Channel) -> Operation[None]:
+    id = channel.broker
+    broker = state.brokers[id]
+    response = yield from channel.send(DescribeLogDirsRequest(topics=None), len(state.partitions))
+    check(response.error_code, OF_CLUSTER)
+    if not response.results:
+        # Up to version 2, and on Redpanda, this is the response to a user without the permission.
+        raise Refused(f"brokers name no directories: the user may lack the right {OF_CLUSTER}")
+    # Redpanda lists tiered storage as a directory, which has the local records once more.
+    local = [d for d in response.results if not (d.error_code or d.log_dir.startswith("remote://"))]
+    totals: Counter[Partition] = Counter()
+    for directory in local:
+        for partition, entry in state.entries_in(directory.topics):
+            if not entry.is_future_key:
+                totals[partition] += entry.partition_size
+    for partition, size in totals.items():
+        if partition.sizes.get(id) != size:
+            partition.sizes[id], partition.status = size, None
+    # Directories with equal figures are on one file system.
+    disks = {(each.total_bytes, each.usable_bytes) for each in local if each.total_bytes > 0}
+    if disks:
+        broker.disk_free = sum(free for _, free in disks)
+        broker.disk_used = sum(total - free for total, free in disks)
+
+
+def settings(state: ClusterState, channel: Channel) -> Operation[None]:
+    due = [name for name, topic in state.topics.items() if topic.settings_due_ms <= state.now_ms]
+    for first in range(0, len(due), TOPICS_PER_REQUEST):
+        resources = [
+            DescribeConfigsResource(
+                resource_type=TOPIC, resource_name=name, configuration_keys=None
+            )
+            for name in due[first : first + TOPICS_PER_REQUEST]
+        ]
+        response = yield from channel.send(
+            DescribeConfigsRequest(resources=resources), 10 * len(resources)
+        )
+        for result in response.results:
+            topic = state.topics.get(result.resource_name)
+            if topic is None:
+                continue
+            if result.error_code in REFUSALS:
+                check(result.error_code, "")
+            topic.hides_settings = result.error_code in DENIALS
+            pause_ms = REFUSED_MS if topic.hides_settings else SETTINGS_POLLS * state.every_ms
+            topic.settings_due_ms = state.now_ms + pause_ms
+            if result.error_code:
+                continue
+            given = [each for each in result.configs if each.value is not None]
+            topic.settings = {c.name: c.value for c in given if c.config_source == SET_FOR_TOPIC}
+            min_isr = next((c.value for c in given if c.name == MIN_ISR), "")
+            if min_isr.isdecimal() and int(min_isr) != topic.min_isr:
+                topic.min_isr = int(min_isr)
+                for partition in topic.partitions.values():
+                    partition.status = None
+    state.unknown.pop("settings", None)
+    if hidden := sum(topic.hides_settings for topic in state.topics.values()):
+        state.unknown["settings"] = lacks(f"DESCRIBE_CONFIGS on {counted(hidden, 'topic')}")
+
+
+def controller(state: ClusterState, channel: Channel) -> Operation[None]:
+    """With KRaft, the controller in Metadata is a random broker, so the quorum is asked."""
+    log = quorum.TopicData(topic_name="__cluster_metadata", partitions=[quorum.PartitionData()])
+    leader = None
+    try:
+        response = yield from channel.send(quorum.DescribeQuorumRequest(topics=[log]))
+        check(response.error_code, OF_CLUSTER)
+        for partition in (each for topic in response.topics for each in topic.partitions):
+            check(partition.error_code, OF_CLUSTER)
+            leader = partition.leader_id
+    except Unsupported:
+        if not state.is_redpanda:
+            versions = yield from channel.send(
+                ApiVersionsRequest(client_software_name="kcluster", client_software_version="0")
+            )
+            if all(each.api_key != LEADER_AND_ISR for each in versions.api_keys):
+                raise
+        leader = state.forwarder
+    finally:
+        state.controller = leader if leader is not None and leader >= 0 else None
+
+
+def reassignments(state: ClusterState, channel: Channel) -> Operation[None]:
+    response = yield from channel.send(ListPartitionReassignmentsRequest(timeout_ms=5_000))
+    check(response.error_code, OF_CLUSTER)
+    moving = {
+        p: (e.adding_replicas, e.removing_replicas) for p, e in state.entries_in(response.topics)
+    }
+    for partition in state.partitions:
+        if partition.adding or partition.removing or partition in moving:
+            partition.adding, partition.removing = moving.get(partition, ([], []))
+            partition.status = None
+
+
+def eligible_leaders(state: ClusterState, channel: Channel) -> Operation[None]:
+    """A partition has eligible leaders only while its ISR is below the minimum (KIP-966)."""
+    names = {
+        each.topic
+        for each in state.partitions
+        if each.elr
+        or len(each.described.isr_nodes)
+        < min(len(each.described.replica_nodes), state.topics[each.topic].min_isr or 1 << 15)
+    }
+    topics, cursor = [described.TopicRequest(name=name) for name in sorted(names)], None
+    while topics:
+        request = described.DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)
+        response = yield from channel.send(request, request.response_partition_limit)
+        for partition, entry in state.entries_in(response.topics):
+            partition.elr, partition.status = sorted(entry.eligible_leader_replicas or ()), None
+        if response.next_cursor in (None, cursor):
+            return
+        cursor = response.next_cursor
+        topics = [each for each in topics if each.name >= cursor.topic_name]

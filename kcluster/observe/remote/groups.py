@@ -1,0 +1,186 @@
+"""The query about groups, whose responses become events.
+
+Each poll lists the groups of a broker, and describes some of them: first those whose state has
+changed, then those that were described longest ago. So the cost of a poll hardly grows with the
+number of groups, but with thousands of them a rebalance can be reported minutes later.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from kcluster.basics.model import TopicPartition, counted, first_names
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.group_types import KNOWN_TYPES, as_described, describe_request, listings
+from kcluster.client_core.results import SHARE, Group, GroupListing
+from kcluster.errors import DENIALS
+from kcluster.observe.remote.query import REFUSED_MS, Channel, check, lacks
+from kcluster.observe.remote.state import ClusterState
+from kcluster.wire.messages.list_groups import ListGroupsRequest
+
+DESCRIBED_MAX: Final = 200
+"""The number of groups that one poll of a broker describes."""
+
+PAUSE_MS_PER_GROUP: Final = 5
+
+FORGET_MS: Final = 300_000
+"""A group that no broker lists is kept for this long, since it may move to another broker."""
+
+NAMED_MAX: Final = 3
+"""The text of an event names so many members or partitions, and counts the others."""
+
+EMPTY: Final = frozenset({"Empty", "Dead"})
+SETTLED: Final = EMPTY | {"Stable"}
+
+
+@dataclass(slots=True)
+class _Member:
+    id: str
+    name: str
+    """Users see a member under this name, which has its client id and its host."""
+    partitions: Sequence[TopicPartition]
+
+
+@dataclass(slots=True)
+class _Group:
+    members: list[_Member] | None
+    """The members in the last settled state. None when the group existed before the first poll of
+    its broker, and has not been described yet."""
+    state: str = ""
+    listed_ms: int = 0
+    described_ms: int = 0
+    hidden_until_ms: int = 0
+    """The user may list the group, but not describe it."""
+
+
+@dataclass(slots=True)
+class Groups:
+    _groups: dict[str, _Group] = field(default_factory=dict)
+    _due_ms: dict[int, int] = field(default_factory=dict)
+    """The time of the next poll of each broker that has listed its groups before."""
+    _of_other_types: dict[int, int] = field(default_factory=dict)
+    """The number of groups of each broker whose type this client does not know."""
+
+    def query(self, state: ClusterState, channel: Channel) -> Operation[None]:
+        id = channel.broker
+        if state.now_ms < self._due_ms.get(id, 0):
+            return
+        response = yield from channel.send(ListGroupsRequest(), len(self._groups) // 10)
+        check(response.error_code, "DESCRIBE on groups")
+        listed = listings(id, response)
+        wanted = self._choose(state, id, listed)
+        self._due_ms[id] = state.now_ms + PAUSE_MS_PER_GROUP * len(listed)
+        self._of_other_types[id] = sum(each.type not in KNOWN_TYPES for each in listed)
+        for type in KNOWN_TYPES:
+            if some := {each.group: each for each in wanted if each.type == type}:
+                described = yield from channel.send(
+                    describe_request(type, list(some)), 10 * len(some)
+                )
+                for each in described.groups:
+                    if each.group_id in some:
+                        group = as_described(some[each.group_id], each)
+                        self._store(
+                            state, id, group.group, each.error_code, group.state, _members(group)
+                        )
+        reasons = []
+        if hidden := sum(each.hidden_until_ms > 0 for each in self._groups.values()):
+            reasons.append(lacks(f"DESCRIBE on {counted(hidden, 'group')}"))
+        if others := sum(self._of_other_types.get(each, 0) for each in state.brokers):
+            reasons.append(f"kcluster does not know the type of {counted(others, 'group')}")
+        state.unknown.pop("groups", None)
+        if reasons:
+            state.unknown["groups"] = ", and ".join(reasons)
+
+    def _choose(
+        self, state: ClusterState, id: int, listed: list[GroupListing]
+    ) -> list[GroupListing]:
+        """Take the list of a broker, and return the groups to describe."""
+        now_ms, wanted = state.now_ms, []
+        groups = self._groups = {
+            name: each for name, each in self._groups.items() if now_ms < each.listed_ms + FORGET_MS
+        }
+        for each in listed:
+            if each.type not in KNOWN_TYPES:
+                continue
+            group = groups.setdefault(each.group, _Group([] if id in self._due_ms else None))
+            group.listed_ms = now_ms
+            if each.state in EMPTY:
+                self._store(state, id, each.group, 0, each.state, [])
+            elif now_ms >= group.hidden_until_ms:
+                is_same = group.state == each.state or not each.state
+                if group.members is None and each.state in ("", "Stable"):
+                    is_same = True  # There is nothing to compare it with.
+                wanted.append((is_same, group.described_ms, each))
+        wanted.sort(key=lambda item: item[:2])
+        return [each for _, _, each in wanted[:DESCRIBED_MAX]]
+
+    def _store(
+        self,
+        state: ClusterState,
+        id: int,
+        name: str,
+        code: int,
+        new_state: str,
+        members: list[_Member],
+    ) -> None:
+        group = self._groups.get(name)
+        if group is None:
+            return
+        group.described_ms = state.now_ms
+        group.hidden_until_ms = state.now_ms + REFUSED_MS if code in DENIALS else 0
+        if code:
+            return
+        before, group.state = group.state, new_state
+        if new_state not in SETTLED:
+            if before in SETTLED or not before:
+                state.note("group", "GroupRebalancing", f"{name} rebalances", broker=id, group=name)
+            return
+        old, group.members = group.members, members
+        changes = [] if old is None else _changes(old, members, is_new=not before)
+        if changes or (before and before not in SETTLED):
+            now = f"is stable with {counted(len(members), 'member')}" if members else "is empty"
+            text = f"{name} {now}: {'; '.join(changes)}" if changes else f"{name} {now}"
+            state.note("group", "GroupStable", text, broker=id, group=name, members=len(members))
+
+
+def _members(group: Group) -> list[_Member]:
+    # The members of a share group share their partitions, so none moves from one to another.
+    return [
+        _Member(
+            each.member,
+            f"{each.instance_id or each.client_id or 'a client'}@{each.host}",
+            () if group.type == SHARE else each.partitions,
+        )
+        for each in group.members
+    ]
+
+
+def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[str]:
+    """Describe which members have joined and left, and which partitions have moved."""
+    old_ids, new_ids = {each.id for each in old}, {each.id for each in new}
+    names = {each.id: each.name for each in old + new}
+    counts = Counter(names.values())
+    # Members with the same name are told apart by the end of their ids.
+    names |= {id: f"{name} (…{id[-4:]})" for id, name in names.items() if counts[name] > 1}
+    changes = []
+    if joined := [names[each.id] for each in new if each.id not in old_ids]:
+        # A group that is new to this client may come from a broker that it has never reached.
+        changes.append(
+            f"first seen, with {_abridged(joined)}" if is_new else f"{_abridged(joined)} joined"
+        )
+    if left := [names[each.id] for each in old if each.id not in new_ids]:
+        changes.append(f"{_abridged(left)} left")
+    owners = {key: each.id for each in old for key in each.partitions}
+    for each in new:
+        moved = sorted(key for key in each.partitions if owners.get(key, each.id) != each.id)
+        if moved:
+            partitions = _abridged(f"{topic}-{number}" for topic, number in moved)
+            changes.append(f"{partitions} moved to {names[each.id]}")
+    return changes
+
+
+def _abridged(names: Iterable[str]) -> str:
+    return first_names(names, NAMED_MAX)

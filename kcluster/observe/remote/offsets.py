@@ -1,0 +1,193 @@
+"""The queries about offsets, the lag of followers, rates and open transactions.
+
+Each round asks for the visible partitions, and for the next slice of all others. All brokers get
+their requests for the same partitions at the same time, so that log end offsets can be compared.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from kcluster.basics.model import TopicPartition, by_topic
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.list_offsets import EARLIEST, LATEST, list_offsets_request
+from kcluster.errors import DENIALS, ErrorCode
+from kcluster.observe.held_back import HeldBack
+from kcluster.observe.remote.query import Channel, Refused, check, lacks
+from kcluster.observe.remote.state import ClusterState, Partition
+from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
+from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
+from kcluster.wire.messages.list_transactions import ListTransactionsRequest
+
+ROUND_MS: Final = 2_000
+SLICE: Final = 400
+"""The number of partitions in a round, besides the visible ones."""
+
+FOLLOWERS_AGAIN_MS: Final = 60_000
+"""When followers refuse to report their offsets, they are asked again after this time."""
+
+ANY_REPLICA: Final = -2
+"""With this replica id, followers respond too, and report their log end offset
+(`ListOffsetsRequest.DEBUGGING_REPLICA_ID`). The `offset_lag` of DescribeLogDirs is no substitute:
+it stays 0 for a follower that is behind."""
+
+
+def slices(state: ClusterState) -> int:
+    """The number of rounds in which each partition is asked for once."""
+    return max(1, -(-len(state.partitions) // SLICE))
+
+
+def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
+    id = channel.broker
+    broker, round = state.brokers[id], state.now_ms // ROUND_MS
+    count = slices(state)
+    # A slow broker misses rounds, and then gets their slices, too.
+    missed = count if broker.offsets_round is None else min(count, round - broker.offsets_round)
+    turns = {(round - back) % count for back in range(missed)}
+    due = [state.partition(*key) for key in state.visible]
+    for turn in sorted(turns):
+        due += state.partitions[turn * SLICE : (turn + 1) * SLICE]
+    own = [each for each in dict.fromkeys(due) if each and id in each.described.replica_nodes]
+    broker.offsets_round = round
+    replicated = [each for each in own if len(each.described.replica_nodes) > 1]
+    if replicated and state.now_ms >= state.followers_due_ms:
+        # A service may close the connection at this request. The others are then sent next time.
+        if not state.have_followers_responded and broker.has_failed_offsets:
+            _give_up_followers(state)
+        else:
+            broker.has_failed_offsets = True
+            ends = dict.fromkeys(_keys(replicated), LATEST)
+            request = list_offsets_request(ends, replica_id=ANY_REPLICA)
+            _store_ends(state, id, round, (yield from channel.send(request, len(ends))))
+    broker.has_failed_offsets = False
+    led = _keys([partition for partition in own if partition.described.leader_id == id])
+    if not led:
+        return
+
+    def list_offsets(timestamp: int, isolation_level: int = 0) -> Operation[Any]:
+        request = list_offsets_request(dict.fromkeys(led, timestamp), isolation_level)
+        return channel.send(request, len(led))
+
+    # In this order, no offset can exceed the next one.
+    starts = _offsets_in(state, (yield from list_offsets(EARLIEST)))
+    stable = _offsets_in(state, (yield from list_offsets(LATEST, isolation_level=1)))
+    response = yield from list_offsets(LATEST)
+    codes = {entry.error_code for _, entry in state.entries_in(response.topics)}
+    state.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
+    if codes and codes <= DENIALS:
+        raise Refused(lacks("DESCRIBE on topics"))
+    for partition, end in _offsets_in(state, response).items():
+        _store_high_watermark(state, partition, end, stable.get(partition))
+        partition.log_start = starts.get(partition, partition.log_start)
+
+
+def _keys(partitions: list[Partition]) -> list[TopicPartition]:
+    return [TopicPartition(partition.topic, partition.number) for partition in partitions]
+
+
+def _offsets_in(state: ClusterState, response: Any) -> dict[Partition, int]:
+    """The offsets in a response. A partition with an error, as after an election, is left out, and
+    so keeps its last values."""
+    return {
+        partition: entry.offset
+        for partition, entry in state.entries_in(response.topics)
+        if not entry.error_code and entry.offset >= 0
+    }
+
+
+def _store_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
+    ends = _offsets_in(state, response)
+    followed = [p for p, _ in state.entries_in(response.topics) if p.described.leader_id != id]
+    if any(each in ends for each in followed):
+        state.have_followers_responded, state.followers_due_ms = True, 0
+        state.unknown.pop("follower lag", None)
+    elif followed and not state.have_followers_responded:
+        _give_up_followers(state)
+    for partition, end in ends.items():
+        partition.ends[id], partition.status = (end, round), None
+        leader = partition.ends.get(partition.described.leader_id)
+        if leader is None or leader[1] != round:
+            continue
+        for other, (other_end, other_round) in partition.ends.items():
+            # The last known position counts only for a broker that cannot report a newer one.
+            broker = state.brokers.get(other)
+            if other_round == round or broker is None or not broker.responds:
+                partition.lags[other] = max(0, leader[0] - other_end)
+
+
+def _give_up_followers(state: ClusterState) -> None:
+    state.unknown["follower lag"] = "followers do not tell their offsets"
+    state.followers_due_ms = state.now_ms + FOLLOWERS_AGAIN_MS
+
+
+def _store_high_watermark(
+    state: ClusterState, partition: Partition, end: int, stable: int | None
+) -> None:
+    before, passed_ms = partition.high_watermark, state.now_ms - partition.sampled_ms
+    if before is None or end < before:
+        partition.records_per_s = None
+    elif passed_ms >= ROUND_MS // 4:
+        partition.records_per_s = round((end - before) * 1000 / passed_ms, 3)
+    partition.high_watermark, partition.sampled_ms, partition.status = end, state.now_ms, None
+    if stable is None:
+        return
+    was_held = partition.is_held
+    partition.is_held = stable < end and partition.last_stable_offset in (None, stable)
+    partition.last_stable_offset = stable
+    if not partition.is_held:
+        partition.held_back = None
+    elif not was_held:
+        state.wanted.add("transactions")
+
+
+def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
+    """Which producers hold back the last stable offsets of this leader's partitions."""
+    held = [
+        each
+        for each in state.partitions
+        if each.is_held and each.held_back is None and each.described.leader_id == channel.broker
+    ]
+    if not held:
+        return
+    indexes = by_topic(_keys(held))
+    topics = [TopicRequest(name=name, partition_indexes=indexes[name]) for name in indexes]
+    response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
+    codes = set()
+    for partition, entry in state.entries_in(response.topics):
+        codes.add(entry.error_code)
+        for each in entry.active_producers:
+            if partition.is_held and each.current_txn_start_offset == partition.last_stable_offset:
+                partition.held_back = HeldBack(each.producer_id, None, each.last_timestamp)
+                partition.status = None
+                state.wanted.add("transactional ids")
+    if codes & DENIALS:
+        raise Refused(lacks("READ on a topic that may have an open transaction"))
+
+
+def transactional_ids(state: ClusterState, channel: Channel) -> Operation[None]:
+    """Names and ages of the transactions of these producers, if this broker coordinates them."""
+    unnamed = {
+        each.held_back.producer_id
+        for each in state.partitions
+        if each.held_back is not None and each.held_back.transactional_id is None
+    }
+    if not unnamed:
+        return
+    listed = yield from channel.send(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
+    check(listed.error_code, "DESCRIBE on transactional ids")
+    ids = [each.transactional_id for each in listed.transaction_states]
+    if not ids:
+        return
+    described = yield from channel.send(
+        DescribeTransactionsRequest(transactional_ids=ids), len(ids)
+    )
+    named = {
+        each.producer_id: HeldBack(
+            each.producer_id, each.transactional_id, each.transaction_start_time_ms
+        )
+        for each in described.transaction_states
+        if not each.error_code and each.transaction_start_time_ms > 0
+    }
+    for partition in state.partitions:
+        if partition.held_back is not None and partition.held_back.producer_id in named:
+            partition.held_back, partition.status = named[partition.held_back.producer_id], None

@@ -1,0 +1,285 @@
+"""Decides which query runs when, and at which broker.
+
+A job is one part of the state at one broker, or at any broker. It runs again some time after it has
+ended, so its rounds never overlap. A connection serves one job at a time: a timeout, which closes
+the connection, then hits no other job. Metadata and offsets use the first connection to a broker,
+and everything that may be slow uses the second. A broker that does not respond gets only the small
+request of `layout.presence`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from kcluster.client_core.admin import AdminCore, Operation
+from kcluster.client_core.exchange import Exchange, second_connection
+from kcluster.observe.remote import details, offsets, topology
+from kcluster.observe.remote.groups import Groups
+from kcluster.observe.remote.query import REFUSED_MS, Channel, QueryFailed, Refused
+from kcluster.observe.remote.state import ClusterState
+
+QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
+"""The timeouts on the first and on the second connection. They double with each failure."""
+
+NO_DEADLINE_MS: Final = 1 << 60
+"""A query needs no deadline: each of its requests has a timeout, and none is repeated."""
+
+DOUBTED_POLLS: Final = 3
+"""When brokers have denied their leaderships before so many polls, the broker that returns the
+metadata may be cut off from the controller, and another one is asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    name: str
+    query: Callable[[ClusterState, Channel], Operation[None]]
+    polls: int = 1
+    """The query runs once in this many polls of the metadata."""
+    is_of_each_broker: bool = False
+    is_quick: bool = False
+    """Whether the query uses the first connection."""
+
+
+METADATA: Final = Part("metadata", topology.metadata, is_quick=True)
+PRESENCE: Final = Part("presence", topology.presence, is_of_each_broker=True, is_quick=True)
+OFFSETS: Final = Part("offsets", offsets.offsets, is_of_each_broker=True, is_quick=True)
+REASSIGNMENTS: Final = Part("reassignments", details.reassignments, 10)
+PARTS: Final = (
+    PRESENCE,
+    OFFSETS,
+    Part("fenced brokers", topology.fenced_brokers, 30),
+    Part("settings", details.settings, 10),
+    Part("controller", details.controller, 10),
+    REASSIGNMENTS,
+    Part("ELR", details.eligible_leaders, 10),
+    Part("transactions", offsets.transactions, 5, is_of_each_broker=True),
+    Part("transactional ids", offsets.transactional_ids, 10, is_of_each_broker=True),
+    Part("sizes", details.sizes, 15, is_of_each_broker=True),
+)
+"""When several are due on one connection, the earlier one goes first."""
+
+
+@dataclass(slots=True, eq=False)
+class _Job:
+    part: Part
+    broker: int | None
+    """The broker to ask; None if any broker can respond."""
+    due_ms: int = 0
+    is_wanted: bool = True
+    """Whether the job has to begin once more before the state is complete."""
+    connection: int | None = None
+    """The connection on which the job runs; None while it does not run."""
+    is_awaited: bool = False
+    """Whether the job runs because it was wanted."""
+    failures: int = 0
+    why: str = ""
+    """The reason of the last failure."""
+    is_refused: bool = False
+
+
+class _Exchange(Exchange):
+    def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
+        """Send no Metadata request after a lost connection: `Rounds` decides about each one."""
+
+
+class Rounds:
+    """The state machine that `Driver` runs. It starts each query when that is due."""
+
+    def __init__(self, bootstrap: list[int], *, follows_groups: bool) -> None:
+        self.exchange: Exchange = _Exchange(bootstrap)
+        self.admin = AdminCore(self.exchange)
+        self.state = ClusterState()
+        self.responses = 0
+        """The number of responses so far."""
+        self._bootstrap, self._parts = bootstrap, list(PARTS)
+        if follows_groups:
+            self._parts.append(Part("groups", Groups().query, 2, is_of_each_broker=True))
+        self._metadata = _Job(METADATA, None)
+        self._jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
+        self._busy: set[int] = set()
+        """Connections on which a job runs."""
+        self._informant = bootstrap[0]
+        """The broker that is asked for the metadata. It stays the same until it fails."""
+        self._failed: dict[int, str] = {}
+        """The brokers at which a poll has failed since the last success, with the reason."""
+        self.outage = ""
+        """Why no broker responds, once each has been tried. Empty while one does."""
+        self._doubted_polls = 0
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether each part that is wanted has been asked for, at the brokers that respond."""
+        return not any(
+            (job.is_wanted or job.is_awaited) and self._broker_for(job) is not None
+            for job in self._jobs.values()
+        )
+
+    def want_all(self) -> None:
+        """Ask for everything at once, except for what was refused. A broker that does not
+        respond is not waited for again."""
+        for job in self._jobs.values():
+            if not (job.part is PRESENCE and job.failures):
+                self._want(job)
+        for broker in self.state.brokers.values():
+            broker.heard_ms = broker.offsets_round = None
+        for topic in self.state.topics.values():
+            if not topic.hides_settings:
+                topic.settings_due_ms = 0
+
+    def unknown(self) -> dict[str, str]:
+        """The parts that are missing, with the reason."""
+        failed = {
+            job.part.name: job.why
+            for job in self._jobs.values()
+            if job.why
+            and job.part not in (METADATA, PRESENCE)
+            and self._broker_for(job) is not None
+        }
+        return dict(sorted((failed | self.state.unknown).items()))
+
+    def tick(self, now_ms: int) -> None:
+        self.state.now_ms = now_ms
+        self.admin.tick(now_ms)
+        if self.exchange.has_silent:
+            # The driver closes these connections next, and new requests would be lost with them.
+            return
+        while sum(self._begin(job) for job in self._due()):
+            pass
+
+    def next_deadline(self) -> int | None:
+        deadlines = [job.due_ms for job in self._jobs.values() if self._can_begin(job)]
+        running = self.admin.next_deadline()
+        return min(deadlines if running is None else [*deadlines, running], default=None)
+
+    # --- choosing
+
+    def _due(self) -> list[_Job]:
+        return [job for job in self._jobs.values() if job.due_ms <= self.state.now_ms]
+
+    def _want(self, job: _Job) -> None:
+        if not job.is_refused:
+            job.due_ms, job.is_wanted = 0, True
+
+    def _broker_for(self, job: _Job) -> int | None:
+        """The broker that a job asks now; None while no suitable broker responds."""
+        state = self.state
+        if job is self._metadata:
+            return self._informant
+        if job.broker is not None:
+            broker = state.brokers.get(job.broker)
+            is_asked = broker and (broker.is_listed if job.part is PRESENCE else broker.responds)
+            return job.broker if is_asked else None
+        responding = [id for id, each in state.brokers.items() if each.responds]
+        if job.part is REASSIGNMENTS and state.forwarder in responding:
+            return state.forwarder  # With ZooKeeper, only the controller responds.
+        if responding:
+            return responding[job.failures % len(responding)]
+        # The advertised addresses may be out of reach, unlike the bootstrap address.
+        is_cut_off = all(each.silence for each in state.brokers.values() if each.is_listed)
+        return self._informant if is_cut_off and not self._metadata.failures else None
+
+    def _connection(self, job: _Job, broker: int) -> int:
+        return broker if job.part.is_quick else second_connection(broker)
+
+    def _can_begin(self, job: _Job) -> bool:
+        broker = self._broker_for(job) if job.connection is None else None
+        return broker is not None and self._connection(job, broker) not in self._busy
+
+    # --- running
+
+    def _begin(self, job: _Job) -> bool:
+        if not self._can_begin(job):
+            return False
+        broker = self._broker_for(job)
+        assert broker is not None
+        job.connection = self._connection(job, broker)
+        self._busy.add(job.connection)
+        job.is_awaited, job.is_wanted = job.is_wanted, False
+        # Each broker gets the short timeout for the metadata before any gets a longer one.
+        doublings = job.failures // (len(self._candidates()) if job is self._metadata else 1)
+        timeout_ms = (QUICK_MS if job.part.is_quick else SLOW_MS) << min(doublings, 4)
+        channel = Channel(
+            self.exchange, broker, job.part.is_quick, min(timeout_ms, TIMEOUT_MS_MAX),
+            partial(self._note_outcome, job),
+        )  # fmt: skip
+        self.admin.start(self._run_query(job, channel), self.state.now_ms, NO_DEADLINE_MS)
+        return True
+
+    def _run_query(self, job: _Job, channel: Channel) -> Operation[None]:
+        try:
+            yield from job.part.query(self.state, channel)
+        except QueryFailed as error:
+            self._end_job(job, error)
+        else:
+            self._end_job(job, None)
+
+    def _note_outcome(self, job: _Job, broker: int, has_responded: bool) -> None:
+        self.responses += 1
+        if broker in self.state.brokers:
+            self.state.brokers[broker].heard_ms = self.state.now_ms if has_responded else None
+            if not has_responded and job.part is not PRESENCE:
+                self._want(self._jobs.get((PRESENCE.name, broker), job))
+
+    def _end_job(self, job: _Job, error: QueryFailed | None) -> None:
+        state = self.state
+        self._busy -= {job.connection}
+        job.connection, job.is_awaited = None, False
+        job.why, job.is_refused = str(error or ""), isinstance(error, Refused)
+        is_back = job.part in (METADATA, PRESENCE) and job.failures > 0 and error is None
+        job.failures = job.failures + 1 if error else 0
+        pause_ms = job.part.polls * state.every_ms
+        if job.part is OFFSETS:
+            # All brokers begin their rounds at the same time.
+            pause_ms = offsets.ROUND_MS - state.now_ms % offsets.ROUND_MS
+        if job is self._metadata:
+            pause_ms = self._after_metadata(error)
+        elif job.is_refused:
+            pause_ms, job.is_wanted = REFUSED_MS, False
+        elif job.failures > 1 and job.part is not PRESENCE:
+            pause_ms = min(max(pause_ms, state.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
+        job.due_ms = 0 if job.is_wanted else state.now_ms + pause_ms
+        wanted, state.wanted = state.wanted, set()
+        if not (wanted or is_back or job is self._metadata):
+            return
+        for other in self._jobs.values():
+            is_away = other.broker is not None and self._broker_for(other) is None
+            if is_away or (is_back and other.failures and other.part not in (METADATA, PRESENCE)):
+                # What has failed while a broker was away is asked as soon as that is back.
+                other.failures = 0
+                self._want(other)
+            elif other.part.name in wanted and other.failures < 2:
+                self._want(other)
+
+    def _candidates(self) -> list[int]:
+        """The brokers that may be asked for the metadata. Those that respond come first."""
+        brokers = self.state.brokers
+        reachable = [id for id, each in brokers.items() if each.is_listed]
+        return sorted(reachable, key=lambda each: not brokers[each].responds) + self._bootstrap
+
+    def _after_metadata(self, error: QueryFailed | None) -> int:
+        """Choose the broker for the next poll, and return the pause before it."""
+        state = self.state
+        if error is not None:
+            self._failed[self._informant] = str(error)
+            if left := [id for id in self._candidates() if id not in self._failed]:
+                self._informant, self._metadata.is_wanted = left[0], True
+                return 0
+            self.outage = "; ".join(dict.fromkeys(self._failed.values()))
+            self._informant, self._failed = self._candidates()[0], {}
+            return min(100 * self._metadata.failures, 1000)
+        self._failed, self.outage = {}, ""
+        self._doubted_polls += state.is_doubted
+        state.is_doubted = False
+        if self._doubted_polls >= DOUBTED_POLLS:
+            responding = [id for id, each in state.brokers.items() if each.responds]
+            later = [id for id in responding if id > self._informant]
+            self._informant, self._doubted_polls = [*later, *responding, self._informant][0], 0
+        jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
+        for part in self._parts:
+            for id in state.brokers if part.is_of_each_broker else [None]:
+                jobs[part.name, id] = self._jobs.get((part.name, id)) or _Job(part, id)
+        self._jobs = jobs
+        return state.every_ms

@@ -1,0 +1,153 @@
+"""What the responses of a cluster have said so far, and the events that their differences show."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from kcluster.basics import clock
+from kcluster.basics.model import COORDINATOR, printable
+from kcluster.observe.held_back import HeldBack
+from kcluster.observe.snapshot import Key, PartitionStatus
+from kcluster.wire.events import NO_BROKER, ClusterEvent
+from kcluster.wire.messages.metadata import MetadataResponsePartition
+
+EVENTS_MAX: Final = 10_000
+EVENT_CHARACTERS_MAX: Final = 500
+"""Bounds of the events that nobody has taken yet. The oldest ones are dropped."""
+
+
+@dataclass(slots=True, eq=False)
+class Partition:
+    topic: str
+    number: int
+    described: MetadataResponsePartition
+    log_start: int | None = None
+    high_watermark: int | None = None
+    last_stable_offset: int | None = None
+    sampled_ms: int = 0
+    """When `high_watermark` arrived."""
+    records_per_s: float | None = None
+    ends: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """Each broker has its log end offset here, with the number of the round that asked for it."""
+    lags: dict[int, int] = field(default_factory=dict)
+    sizes: dict[int, int] = field(default_factory=dict)
+    elr: list[int] = field(default_factory=list)
+    adding: list[int] = field(default_factory=list)
+    removing: list[int] = field(default_factory=list)
+    is_held: bool = False
+    """Whether the last stable offset is below the high watermark, and was not seen to rise."""
+    held_back: HeldBack | None = None
+    status: PartitionStatus | None = None
+    """What `composing` has made of the above. Each change sets it to None."""
+
+
+@dataclass(slots=True)
+class Topic:
+    id: bytes
+    """The id consists of zeros when the cluster has no topic ids."""
+    partitions: dict[int, Partition] = field(default_factory=dict)
+    settings: dict[str, str] = field(default_factory=dict)
+    """The settings that the topic has itself, without the defaults of brokers."""
+    min_isr: int | None = None
+    settings_due_ms: int = 0
+    hides_settings: bool = False
+
+
+@dataclass(slots=True)
+class Broker:
+    host: str = ""
+    """The host is empty when only the replicas of partitions name this broker."""
+    port: int = 0
+    rack: str | None = None
+    is_listed: bool = False
+    """Whether Metadata lists the broker, which means that the controller takes it for alive."""
+    is_fenced: bool = False
+    responds: bool = False
+    silence: str = ""
+    """Why the broker does not respond. Empty when it does, and before the first request."""
+    heard_ms: int | None = None
+    """When the broker last responded. None after a request without a response."""
+    offsets_round: int | None = None
+    """The last round in which the broker reported offsets. None when all of them are due."""
+    has_failed_offsets: bool = False
+    """Whether the last request for the log end offsets of its replicas has no response."""
+    disk_used: int | None = None
+    disk_free: int | None = None
+
+
+class ClusterState:
+    def __init__(self) -> None:
+        self.now_ms = 0
+        """The monotonic time, which `rounds` sets before it continues a query."""
+        self.cluster_id: str | None = None
+        """The id is None before the first Metadata response."""
+        self.brokers: dict[int, Broker] = {}
+        self.topics: dict[str, Topic] = {}
+        self.partitions: list[Partition] = []
+        """The partitions are ordered by topic and number."""
+        self.visible: frozenset[Key] = frozenset()
+        self.controller: int | None = None
+        self.forwarder = NO_BROKER
+        """The broker that Metadata names for requests to the controller."""
+        self.unknown: dict[str, str] = {}
+        """Parts that are missing although their queries have succeeded, with the reason."""
+        self.followers_due_ms = 0
+        """Followers are not asked for their offsets before this time."""
+        self.have_followers_responded = False
+        self.is_doubted = False
+        """Whether a broker has denied that it leads a partition, since the last Metadata."""
+        self.wanted: set[str] = set()
+        """Parts that a response has made worth asking for at once."""
+        self.events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
+        self.counts: Counter[str] = Counter()
+
+    @property
+    def every_ms(self) -> int:
+        """The time between two Metadata requests: 2 s with 1,000 partitions, 15 s with 20,000."""
+        return 1000 * round(1 + 0.0007 * len(self.partitions))
+
+    @property
+    def is_redpanda(self) -> bool:
+        return (self.cluster_id or "").startswith("redpanda.")
+
+    def partition(self, topic: str, number: int) -> Partition | None:
+        stored = self.topics.get(topic)
+        return None if stored is None else stored.partitions.get(number)
+
+    def entries_in(self, topics: list[Any]) -> Iterator[tuple[Partition, Any]]:
+        """The entries for partitions in the topics of a response, each with its partition. Those of
+        partitions that are not known are left out."""
+        for topic in topics:
+            for entry in topic.partitions:
+                if partition := self.partition(topic.name, entry.partition_index):
+                    yield partition, entry
+
+    def change_all(self) -> None:
+        for each in self.partitions:
+            each.status = None
+
+    def note(
+        self,
+        type: str,
+        event: str,
+        text: str,
+        topic: str = "",
+        partition: int = -1,
+        *,
+        broker: int = NO_BROKER,
+        **fields: str | int | list[int],
+    ) -> None:
+        """Add an event. Its time is that at which the difference was seen."""
+        self.counts[event] += 1
+        if len(text) > EVENT_CHARACTERS_MAX:
+            text = text[: EVENT_CHARACTERS_MAX - 1] + "…"
+        self.events.append(
+            ClusterEvent(
+                self.counts.total(), clock.time_ns() // 1_000_000, self.now_ms * 1_000_000,
+                COORDINATOR, 0, type, event, printable(text), topic,
+                partition, broker, fields,
+            )
+        )  # fmt: skip

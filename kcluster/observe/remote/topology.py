@@ -1,0 +1,238 @@
+"""The queries about brokers, topics, leaders and ISRs, and the events that their responses show.
+
+Brokers learn of changes at different times. So an older leader epoch of a topic is ignored, and a
+topic counts as deleted only when a second broker misses it, too.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kcluster.basics.model import counted
+from kcluster.client_core.admin import Operation
+from kcluster.errors import ErrorCode
+from kcluster.observe.remote.query import Channel, QueryFailed, Unsupported, check
+from kcluster.observe.remote.state import Broker, ClusterState, Partition, Topic
+from kcluster.wire.events import isr_text, leader_text, replicas_text
+from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
+from kcluster.wire.messages.metadata import (
+    MetadataRequest,
+    MetadataRequestTopic,
+    MetadataResponse,
+    MetadataResponsePartition,
+    MetadataResponseTopic,
+)
+
+HEARD_MS: Final = 5_000
+"""A broker that has sent no response for this long gets a request of its own."""
+
+CHANGES_MAX: Final = 2_000
+"""So many partitions get events from one poll. One more event counts the others."""
+
+
+def _request(names: list[str] | None) -> MetadataRequest:
+    topics = None if names is None else [MetadataRequestTopic(name=name) for name in names]
+    return MetadataRequest(topics=topics, allow_auto_topic_creation=False)
+
+
+def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
+    response: MetadataResponse = yield from channel.send(_request(None), len(state.partitions) // 4)
+    check(response.error_code, "DESCRIBE")
+    if not response.brokers:
+        raise QueryFailed("a broker answers, but it lists no brokers")
+    missing = yield from _missing(state, channel, {each.name for each in response.topics})
+    is_first = state.cluster_id is None
+    state.cluster_id, state.forwarder = response.cluster_id or "", response.controller_id
+    if state.is_redpanda:
+        # Redpanda's src/v/kafka/server/handlers/metadata.cc
+        state.unknown["ISR"] = "Redpanda reports all replicas as in sync"
+    _store_brokers(state, response, is_first=is_first)
+    for name, code in missing.items():
+        if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            state.note("topic", "TopicDeleted", "deleted", name)
+            del state.topics[name]
+        elif code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            state.note("topic", "TopicHidden", "hidden: the user may not describe it", name)
+            del state.topics[name]
+    changes = [
+        change
+        for each in response.topics
+        if each.name and each.partitions
+        for change in _store_topic(state, each.name, each, is_first=is_first)
+    ]
+    for partition, before in changes[:CHANGES_MAX]:
+        _note_changes(state, partition, before)
+    if len(changes) > CHANGES_MAX:
+        more = counted(len(changes) - CHANGES_MAX, "more partition")
+        state.note("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
+    if changes:
+        state.wanted |= {"ELR", "reassignments"}
+    state.partitions = [
+        partition
+        for _, topic in sorted(state.topics.items())
+        for _, partition in sorted(topic.partitions.items())
+    ]
+    assigned = {id for each in state.partitions for id in each.described.replica_nodes}
+    # A broker that has no replicas and is not registered was removed from the cluster.
+    kept = assigned | {id for id, b in state.brokers.items() if b.is_listed or b.is_fenced}
+    state.brokers = {id: state.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
+
+
+def _missing(
+    state: ClusterState, channel: Channel, listed: set[str | None]
+) -> Operation[dict[str, int]]:
+    """The known topics that are not `listed` and that other brokers miss, too, with the error code.
+    Only a request with names tells a deleted topic from one that the user may not see."""
+    missing = dict.fromkeys(sorted(state.topics.keys() - listed), 0)
+    responding = [id for id, each in state.brokers.items() if each.responds] or [channel.broker]
+    # Brokers take turns, since one may lag behind for long. Of two, one is not the channel's
+    # broker, whose id is not known at a bootstrap address.
+    turn = state.now_ms // state.every_ms % len(responding)
+    for id in (responding[turn:] + responding[:turn])[:2]:
+        if not missing:
+            break
+        try:
+            named = yield from channel.send(_request(list(missing)), len(missing), id)
+        except QueryFailed:
+            return {}
+        missing = {t.name: t.error_code for t in named.topics if t.error_code and t.name in missing}
+    return missing
+
+
+def _store_brokers(state: ClusterState, response: MetadataResponse, *, is_first: bool) -> None:
+    before = {id for id, each in state.brokers.items() if each.is_listed}
+    listed = {each.node_id: each for each in response.brokers}
+    for id in sorted(before - listed.keys()):
+        gone = state.brokers[id]
+        gone.is_listed, gone.responds, gone.silence, gone.heard_ms = False, False, "", None
+        text = "left the cluster: it was stopped, fenced or removed"
+        state.note("broker", "BrokerFenced", text, broker=id, broker_id=id)
+    for id, each in listed.items():
+        if id not in before and not is_first:
+            text = "is back in the cluster" if id in state.brokers else "joined the cluster"
+            state.note("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
+        broker = state.brokers.setdefault(id, Broker())
+        broker.host, broker.port, broker.rack = each.host, each.port, each.rack
+        broker.is_listed, broker.is_fenced = True, False
+    if before != listed.keys():
+        state.wanted |= {"fenced brokers", "controller"}
+        state.change_all()
+
+
+def _store_topic(
+    state: ClusterState, name: str, described: MetadataResponseTopic, *, is_first: bool
+) -> list[tuple[Partition, MetadataResponsePartition]]:
+    """Returns the partitions that have changed, each with its former description."""
+    topic, id = state.topics.get(name), described.topic_id
+    if topic is not None and any(id) and any(topic.id) and id != topic.id:
+        state.note("topic", "TopicDeleted", "deleted, and created again", name)
+        topic = None
+    if topic is None:
+        topic = state.topics[name] = Topic(id)
+    topic.id, count, changes = id if any(id) else topic.id, len(topic.partitions), []
+    for now in described.partitions:
+        now.isr_nodes.sort()
+        partition = topic.partitions.get(now.partition_index)
+        if partition is None:
+            topic.partitions[now.partition_index] = Partition(name, now.partition_index, now)
+        # Without an id, a lower epoch can be that of a topic that was created again.
+        elif now != partition.described and not (
+            any(id) and 0 <= now.leader_epoch < partition.described.leader_epoch
+        ):
+            changes.append((partition, partition.described))
+            partition.described, partition.status = now, None
+    total = len(topic.partitions)
+    if not any(id) and len(described.partitions) < total:
+        topic.partitions = {
+            each.partition_index: topic.partitions[each.partition_index]
+            for each in described.partitions
+        }
+    if total > count and not is_first:
+        state.wanted.add("settings")
+        if count:
+            text = f"{counted(total - count, 'partition')} added, {total:,} in total"
+            state.note("topic", "PartitionsAdded", text, name, before=count, partitions=total)
+        else:
+            factor = len(described.partitions[0].replica_nodes)
+            text = f"appeared: {counted(total, 'partition')}, replication factor {factor}"
+            state.note(
+                "topic", "TopicCreated", text, name, partitions=total, replication_factor=factor
+            )
+    return changes
+
+
+def _note_changes(
+    state: ClusterState, partition: Partition, before: MetadataResponsePartition
+) -> None:
+    now, key = partition.described, (partition.topic, partition.number)
+    if now.replica_nodes != before.replica_nodes:
+        old, new = before.replica_nodes, now.replica_nodes
+        text = f"replicas {replicas_text(old)} → {replicas_text(new)}"
+        state.note("reassign", "ReplicasChanged", text, *key, before=old, replicas=new)
+    if now.leader_id != before.leader_id:
+        text = f"leader {leader_text(before.leader_id)} → {leader_text(now.leader_id)}"
+        if now.leader_epoch >= 0:
+            text += f", epoch {now.leader_epoch}"
+        # Redpanda's epoch is a Raft term, which also rises with elections that nobody wins.
+        changes = now.leader_epoch - before.leader_epoch
+        if changes > 1 and before.leader_epoch >= 0 and not state.is_redpanda:
+            text += f", after {changes} changes since the last look"
+        state.note(
+            "election", "Elected", text, *key, before=before.leader_id, leader=now.leader_id,
+            leader_epoch=now.leader_epoch,
+        )  # fmt: skip
+    elif 0 <= before.leader_epoch < now.leader_epoch and now.replica_nodes == before.replica_nodes:
+        text = f"epoch {before.leader_epoch} → {now.leader_epoch}"
+        text += f", leader {leader_text(now.leader_id)} at both looks"
+        state.note("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
+    if now.isr_nodes != before.isr_nodes and not state.is_redpanda:
+        old, new = before.isr_nodes, now.isr_nodes
+        event = "IsrShrunk" if set(old) - set(new) else "IsrExpanded"
+        state.note("isr", event, f"{isr_text(old)} → {isr_text(new)}", *key, before=old, isr=new)
+
+
+def presence(state: ClusterState, channel: Channel) -> Operation[None]:
+    """Whether a broker responds to this client. A killed one stays listed for about 10 s."""
+    id = channel.broker
+    broker = state.brokers[id]
+    if (
+        broker.responds
+        and broker.heard_ms is not None
+        and state.now_ms < broker.heard_ms + HEARD_MS
+    ):
+        return
+    silence = ""
+    try:
+        yield from channel.send(_request([]))
+    except QueryFailed as error:
+        silence = str(error)
+    if not broker.is_listed:
+        return
+    if silence and broker.responds:
+        state.note("broker", "BrokerSilent", f"does not answer: {silence}", broker=id)
+    elif broker.silence and not silence:
+        state.note("broker", "BrokerAnswers", "answers again", broker=id)
+    if bool(silence) != bool(broker.silence):
+        state.change_all()
+        state.wanted.add("controller")
+    broker.responds, broker.silence = not silence, silence
+    if silence:
+        raise QueryFailed(silence)
+
+
+def fenced_brokers(state: ClusterState, channel: Channel) -> Operation[None]:
+    """Which of the brokers that Metadata leaves out are registered (KIP-1073, Kafka 4.0). Without
+    a response they count as gone, so an older cluster lacks nothing."""
+    try:
+        response = yield from channel.send(DescribeClusterRequest(include_fenced_brokers=True))
+    except Unsupported:
+        return
+    check(response.error_code, "DESCRIBE on the cluster")
+    for broker in state.brokers.values():
+        broker.is_fenced = False
+    for each in response.brokers:
+        if each.is_fenced:
+            broker = state.brokers.setdefault(each.broker_id, Broker())
+            if not broker.is_listed:
+                broker.host, broker.port, broker.rack = each.host, each.port, each.rack
+                broker.is_fenced = True

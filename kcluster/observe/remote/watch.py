@@ -1,0 +1,144 @@
+"""Follows any Kafka cluster. Requests are sent only while a caller is in `look` or `snapshot`."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Collection, Iterator
+from typing import Final
+
+import msgspec
+
+from kcluster.basics import clock
+from kcluster.basics.model import printable
+from kcluster.client.connect import Target
+from kcluster.client.driver import Driver
+from kcluster.errors import (
+    ApiError,
+    AuthenticationFailed,
+    NotRunning,
+    RemoteProtocolError,
+    UsageError,
+)
+from kcluster.observe.remote.build_status import compose
+from kcluster.observe.remote.poller import Rounds
+from kcluster.observe.remote.state import ClusterState
+from kcluster.observe.snapshot import ClusterSnapshot, Key
+from kcluster.observe.watch import Update
+
+LOOK_MS: Final = 1_000
+SOON_MS: Final = 250
+"""`look` returns after the first time, or after the second if there is something new."""
+
+ROUND_MS_MAX: Final = 60_000
+"""`snapshot` returns what it has after this time."""
+
+VISIBLE_MAX: Final = 500
+
+
+class ExternalWatch:
+    """Only one thread may use it, except for `show`."""
+
+    def __init__(self, target: Target, name: str, *, follows_groups: bool = True) -> None:
+        """`name` is what users call the cluster. Without `follows_groups`, there are no events
+        about groups, and no requests for them.
+
+        Raises UsageError when no broker can be reached, accepts the user, or returns Metadata."""
+        self.name = name
+        self._transport = target.reach()
+        self._bootstrap: str = getattr(self._transport, "bootstrap", name)
+        self._rounds = rounds = Rounds(self._transport.brokers(), follows_groups=follows_groups)
+        self._driver = Driver(
+            rounds, self._transport, on_unsupported=rounds.admin.unsupported, logs_waits=False
+        )
+        self._failure: UsageError | None = None
+        """Why a broker and this client did not understand or accept each other."""
+        self._reported = 0
+        """`Rounds.responses` at the last look or snapshot."""
+        try:
+            self._run(lambda: rounds.state.cluster_id is not None or bool(rounds.outage))
+            # After a few more attempts, the transport knows if TLS or authentication is missing.
+            self._run(lambda: not rounds.outage or self._failure is not None, LOOK_MS)
+            if rounds.outage or rounds.state.cluster_id is None:
+                raise self._outage()
+        except BaseException:
+            self.close()
+            raise
+
+    def __enter__(self) -> ExternalWatch:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._transport.close()
+
+    def show(self, partitions: Collection[Key]) -> None:
+        """Name the partitions that the user sees. Their offsets are asked for in each round."""
+        self._rounds.state.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
+
+    def look(self) -> Update:
+        """The newest state, and the events since the last call. It waits for at most a second.
+
+        Raises UsageError while no broker responds, and can be called again."""
+        rounds = self._rounds
+        self._run(lambda: False, SOON_MS)
+        self._run(
+            lambda: rounds.responses != self._reported and rounds.is_complete and not rounds.outage,
+            LOOK_MS - SOON_MS,
+        )
+        snapshot, events = self._compose(), list(rounds.state.events)
+        rounds.state.events.clear()
+        return Update(snapshot, events)
+
+    def snapshot(self) -> ClusterSnapshot:
+        """Ask for every part that was not refused, and wait for the responses or their timeouts.
+
+        Raises UsageError when no broker responds."""
+        if self._reported:
+            self._rounds.want_all()
+        self._run(lambda: self._rounds.is_complete)
+        return self._compose()
+
+    def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:
+        """A complete snapshot, and then the newest one after each interval. While no broker
+        responds, these are unavailable, and have neither brokers nor partitions."""
+        yield self.snapshot()
+        while True:
+            self._run(lambda: False, max(interval_ms, SOON_MS))
+            self._run(lambda: self._rounds.is_complete, LOOK_MS)
+            try:
+                yield self._compose()
+            except UsageError as error:
+                nothing = compose(ClusterState(), self.name, self._bootstrap, {}, _wall_ms())
+                problem = printable(f"{error.what}: {error.why}")
+                yield msgspec.structs.replace(nothing, problems=[problem])
+
+    def _run(self, is_done: Callable[[], bool], timeout_ms: int = ROUND_MS_MAX) -> None:
+        until_ms = self._driver.now_ms() + timeout_ms
+        while not is_done() and (left_ms := until_ms - self._driver.now_ms()) > 0:
+            try:
+                self._driver.step(left_ms)
+            except AuthenticationFailed as error:
+                self._failure = error
+            except (ApiError, RemoteProtocolError) as error:
+                # The request times out, and then counts as any other without a response.
+                what = f"{self.name} sends answers that kcluster cannot use"
+                self._failure = NotRunning(what, str(error))
+
+    def _compose(self) -> ClusterSnapshot:
+        rounds = self._rounds
+        if rounds.outage:
+            raise self._outage()
+        self._failure, self._reported = None, rounds.responses
+        return compose(rounds.state, self.name, self._bootstrap, rounds.unknown(), _wall_ms())
+
+    def _outage(self) -> UsageError:
+        if self._failure is not None:
+            return self._failure.with_traceback(None)
+        what = f"no broker of {self.name} answers"
+        return NotRunning(what, self._rounds.outage)
+
+
+def _wall_ms() -> int:
+    return clock.time_ns() // 1_000_000

@@ -1,0 +1,123 @@
+"""Whether one Avro schema can read the data of another.
+
+The rules are in "Schema Resolution" of the specification, as `SchemaCompatibility` of Apache Avro
+for Java applies them. Logical types do not count.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kcluster.registry.formats.avro_types import STEPS_MAX, Type, listed
+from kcluster.registry.formats.schema import DEPTH_MAX
+
+REASONS_MAX: Final = 100
+
+_ALSO_READS: Final = {
+    "long": ("int",),
+    "float": ("int", "long"),
+    "double": ("int", "long", "float"),
+    "bytes": ("string",),
+    "string": ("bytes",),
+}
+
+_Reasons = list[tuple[str, str]]
+"""Paths such as `.items[].price`, each with what is incompatible there."""
+
+
+class _TooComplex(Exception):
+    pass
+
+
+def incompatibilities(reader: Type, writer: Type) -> list[str]:
+    try:
+        reasons = _Comparison().reasons(reader, writer, 0)
+    except _TooComplex:
+        return [
+            f"the schemas are too complex to compare in {STEPS_MAX:,} steps and {DEPTH_MAX} levels"
+        ]
+    top = reader.label.rpartition(".")[2]
+    return [f"{top}{path}: {reason}" for path, reason in reasons]
+
+
+class _Comparison:
+    def __init__(self) -> None:
+        self._steps = 0
+        self._found: dict[tuple[Type, Type], _Reasons] = {}
+        self._branches: dict[Type, dict[str, list[Type]]] = {}
+
+    def reasons(self, reader: Type, writer: Type, depth: int) -> _Reasons:
+        pair = reader, writer
+        if reader is writer:
+            return []
+        if pair not in self._found:
+            self._steps += 1 + len(reader.fields) + len(writer.inner)
+            self._steps += (len(reader.symbols) + len(writer.symbols) + len(reader.aliases)) // 10
+            if self._steps > STEPS_MAX or depth > DEPTH_MAX:
+                raise _TooComplex
+            self._found[pair] = []  # a recursive type is compatible if all its other parts are
+            self._found[pair] = self._compare(reader, writer, depth + 1)[:REASONS_MAX]
+        return self._found[pair]
+
+    def _compare(self, reader: Type, writer: Type, depth: int) -> _Reasons:
+        if writer.kind == "union":
+            return [each for branch in writer.inner for each in self.reasons(reader, branch, depth)]
+        if reader.kind == "union":
+            tried = [self.reasons(each, writer, depth) for each in self._fitting(reader, writer)]
+            if not tried:
+                return [
+                    ("", f"the reader's union {reader} has no branch for the writer's {writer}")
+                ]
+            return min(tried, key=len)
+        if reader.kind != writer.kind:
+            if writer.kind in _ALSO_READS.get(reader.kind, ()):
+                return []
+            return [("", f"the reader's {reader} cannot read the writer's {writer}")]
+        if reader.inner:
+            inner = self.reasons(reader.inner[0], writer.inner[0], depth)
+            return [(f"[]{path}", reason) for path, reason in inner]
+        found = []
+        if _key(reader) != _key(writer) and writer.name not in reader.aliases:
+            found.append(f"the reader's {reader} has no alias for the writer's name {writer.name}")
+        if reader.size != writer.size:
+            found.append(f"the reader's size is {reader.size}, and the writer's is {writer.size}")
+        missing = set(writer.symbols).difference(reader.symbols)
+        if missing and reader.default_symbol is None:
+            found.append(
+                f"the reader's {reader} has no default, and lacks the writer's "
+                f"{listed(sorted(missing))}"
+            )
+        return [("", reason) for reason in found] + self._fields(reader, writer, depth)
+
+    def _fields(self, reader: Type, writer: Type, depth: int) -> _Reasons:
+        found: _Reasons = []
+        for name, field in reader.fields.items():
+            self._steps += len(field.aliases)
+            names = [each for each in (name, *field.aliases) if each in writer.fields]
+            if len(set(names)) > 1:
+                inner = [("", f"the reader's field matches several of the writer: {listed(names)}")]
+            elif names:
+                inner = self.reasons(field.type, writer.fields[names[0]].type, depth)
+            elif field.has_default:
+                continue
+            else:
+                inner = [("", "the reader's field has no default, and the writer lacks it")]
+            found += [(f".{name}{path}", why) for path, why in inner if len(found) < REASONS_MAX]
+        return found
+
+    def _fitting(self, union: Type, writer: Type) -> list[Type]:
+        """The branches whose kind and name fit. An index keeps large unions quick to compare."""
+        if union not in self._branches:
+            index = self._branches[union] = {}
+            for branch in union.inner:
+                self._steps += 1 + len(branch.aliases)
+                aliases = [f"alias {alias}" for alias in branch.aliases]
+                for key in (_key(branch), *aliases, *_ALSO_READS.get(branch.kind, ())):
+                    index.setdefault(key, []).append(branch)
+        index = self._branches[union]
+        return index.get(_key(writer), []) + index.get(f"alias {writer.name}", [])
+
+
+def _key(node: Type) -> str:
+    """Types match if they have the same kind and name, whatever their namespaces are."""
+    return f"{node.kind} {node.name.rpartition('.')[2]}".strip()

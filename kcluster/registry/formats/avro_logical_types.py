@@ -1,0 +1,101 @@
+"""Avro's logical types as text: decimals, dates, times, timestamps, and UUIDs in 16 bytes.
+
+As the specification says, a logical type that is unknown or invalid is ignored.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, date, datetime, timedelta
+from typing import Final
+from uuid import UUID
+
+from kcluster.registry.formats.avro_types import Type
+
+DIGITS_MAX: Final = 1000
+"""A decimal with a higher precision is shown as bytes, because conversion takes quadratic time."""
+
+_EPOCH: Final = datetime(1970, 1, 1)
+_FRACTION_DIGITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
+_KINDS: Final = {
+    "decimal": ("bytes", "fixed"),
+    "uuid": ("fixed",),
+    "date": ("int",),
+    "time-millis": ("int",),
+    "time-micros": ("long",),
+    **{f"{at}timestamp-{unit}": ("long",) for at in ("", "local-") for unit in _FRACTION_DIGITS},
+}
+
+
+def logical_type(node: Type) -> str:
+    """The name of the logical type of a node; "" if it has none that is shown as text."""
+    name = node.properties.get("logicalType")
+    if not isinstance(name, str) or node.kind not in _KINDS.get(name, ()):
+        return ""
+    if name == "decimal":
+        precision, scale = node.properties.get("precision"), node.properties.get("scale", 0)
+        is_whole = type(precision) is int and type(scale) is int
+        return name if is_whole and 0 <= scale <= node.properties["precision"] <= DIGITS_MAX else ""
+    return "" if name == "uuid" and node.size != 16 else name
+
+
+def to_text(name: str, node: Type, raw: int | bytes) -> str | int:
+    """A time that no calendar has stays a number. Raises ValueError."""
+    if isinstance(raw, bytes):
+        if name == "uuid":
+            return str(UUID(bytes=raw))
+        if len(raw) > DIGITS_MAX:
+            raise ValueError(f"the decimal has {len(raw):,} bytes")
+        number = int.from_bytes(raw, signed=True)
+        scale = node.properties.get("scale", 0)
+        whole, fraction = divmod(abs(number), 10**scale)
+        return f"{'-' * (number < 0)}{whole}" + (f".{fraction:0{scale}}" if scale else "")
+    try:
+        if name == "date":
+            return (_EPOCH + timedelta(days=raw)).date().isoformat()
+        digits = _FRACTION_DIGITS[name.rpartition("-")[2]]
+        seconds, fraction = divmod(raw, 10**digits)
+        text = f"{(_EPOCH + timedelta(seconds=seconds)).isoformat()}.{fraction:0{digits}}"
+    except OverflowError:
+        return raw
+    if name.startswith("time-"):
+        return text.partition("T")[2] if 0 <= seconds < 86_400 else raw
+    return text if name.startswith("local-") else f"{text}Z"
+
+
+def from_text(name: str, node: Type, text: str) -> int | bytes:
+    """Raises ValueError, also when digits would be lost."""
+    if name == "uuid":
+        return UUID(text).bytes
+    if name == "decimal":
+        return _decimal(node, text)
+    if name == "date":
+        return (date.fromisoformat(text) - _EPOCH.date()).days
+    digits = _FRACTION_DIGITS[name.rpartition("-")[2]]
+    fraction = re.search(r"(?<=:\d\d:\d\d)[.,](\d+)", text)
+    if fraction:
+        text = text.replace(fraction[0], "", 1)
+    moment = datetime.fromisoformat(f"1970-01-01T{text}" if name.startswith("time-") else text)
+    if moment.tzinfo and not name.startswith("timestamp-"):
+        raise ValueError("this type has no time zone")
+    since = moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH.replace(tzinfo=UTC)
+    return _scaled(str(since // timedelta(seconds=1)), "", digits) + _scaled(
+        "0", fraction[1] if fraction else "", digits
+    )
+
+
+def _decimal(node: Type, text: str) -> bytes:
+    parts = re.fullmatch(r"([+-]?\d+)(?:\.(\d*))?", text)
+    if not parts:
+        raise ValueError('a decimal is written like "-12.50"')
+    number = _scaled(parts[1], parts[2] or "", node.properties.get("scale", 0))
+    if len(str(abs(number))) > node.properties["precision"]:
+        raise ValueError(f"the precision is {node.properties['precision']} digits")
+    size = max(number, ~number).bit_length() // 8 + 1
+    return number.to_bytes(max(size, min(node.size, DIGITS_MAX)), signed=True)
+
+
+def _scaled(whole: str, fraction: str, digits: int) -> int:
+    if fraction[digits:].strip("0"):
+        raise ValueError(f"the type keeps {digits} digits after the point")
+    return int(whole + fraction[:digits].ljust(digits, "0"))

@@ -1,0 +1,328 @@
+"""Reads the text of an Avro schema into a graph of types.
+
+The rules are those of `Schema.Parser` in Apache Avro 1.12 for Java, with which Confluent's registry
+reads schemas. They go beyond the specification: a text can have comments, it can use a name
+before it defines it, and it can repeat a definition.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from decimal import Decimal
+from typing import Any, Final
+
+from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema
+
+PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
+NAMED: Final = ("record", "error", "enum", "fixed")
+INTEGERS: Final = {"int": range(-(2**31), 2**31), "long": range(-(2**63), 2**63)}
+
+STEPS_MAX: Final = 300_000
+"""How many steps the check of a schema's defaults, or the comparison of two schemas, can take."""
+
+NAME_LENGTH_MAX: Final = 1000
+"""A namespace is repeated in each name below it, so a long one would multiply a schema's size."""
+
+_KEYS: Final = frozenset(
+    ("type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values")
+)
+_FIELD_KEYS: Final = frozenset(("type", "name", "doc", "aliases", "default", "order"))
+_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_REAL: Final = re.compile(r"[+-]?(NaN|Infinity|(\d++\.?\d*+|\.\d++)([eE][+-]?\d+)?)")
+_STRING_OR_COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|//[^\n\r]*|/\*.*?(\*/|\Z)', re.S)
+
+
+@dataclass(eq=False, slots=True, repr=False)
+class Type:
+    kind: str
+    """A primitive type, "record", "enum", "fixed", "array", "map" or "union". It is empty for a
+    name that is used and not yet defined."""
+    name: str = ""
+    """The full name of a record, an enum or a fixed."""
+    is_error: bool = False
+    doc: str | None = None
+    aliases: list[str] = field(default_factory=list)
+    """The aliases are full names."""
+    properties: dict[str, Any] = field(default_factory=dict)
+    """The attributes that have no meaning for the encoding, such as `logicalType`."""
+    inner: list[Type] = field(default_factory=list)
+    """The branches of a union, or the one type of the items of an array or a map."""
+    fields: dict[str, Field] = field(default_factory=dict)
+    symbols: list[str] = field(default_factory=list)
+    default_symbol: str | None = None
+    size: int = 0
+
+    @property
+    def label(self) -> str:
+        """The name of this type as a branch of a union."""
+        return self.name or self.kind
+
+    def __str__(self) -> str:
+        if self.kind == "union":
+            return f"[{listed([each.label for each in self.inner[:11]])}]"
+        return f"{self.kind} {self.name}".strip()
+
+
+@dataclass(eq=False, slots=True)
+class Field:
+    type: Type
+    doc: str | None
+    has_default: bool
+    default: Any
+    order: str
+    aliases: list[str]
+    properties: dict[str, Any]
+
+
+def listed(names: list[str]) -> str:
+    return ", ".join(names[:10]) + (" and more" if len(names) > 10 else "")
+
+
+def shown(value: object) -> str:
+    """A value for a message. Arrays and objects are only named, because they can be huge."""
+    if isinstance(value, list | dict):
+        return "an array" if isinstance(value, list) else "an object"
+    is_exact = isinstance(value, Decimal)
+    text = str(value) if is_exact else json.dumps(value, ensure_ascii=False, default=repr)
+    return text if len(text) <= 60 else f"{text[:60]}..."
+
+
+def check_depth(text: str) -> None:
+    depth = 0
+    for bracket in re.findall(r"[][{}]", _STRING_OR_COMMENT.sub("", text)):
+        depth += 1 if bracket in "[{" else -1
+        if depth > DEPTH_MAX:
+            raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
+
+
+def _without_comment(found: re.Match[str]) -> str:
+    """Spaces take the place of a comment, so that errors name the right line and column."""
+    is_closed_comment = found[1] is None and found[2] != ""
+    return re.sub(r"[^\n]", " ", found[0]) if is_closed_comment else found[0]
+
+
+def _refuse_constant(name: str) -> None:
+    raise ValueError(f"{name} needs quotes")
+
+
+class Parser:
+    """Reads one text. Raises InvalidSchema for what has no meaning at all."""
+
+    def __init__(self, text: str, known: Mapping[str, Type]) -> None:
+        """`known` has the types that other schemas define, by their full names."""
+        self._known = known
+        self._steps = 0
+        self._enclosing: set[str] = set()
+        self._defaults: list[tuple[str, Field]] = []
+        self._names: list[tuple[str, str]] = []
+        self.named: dict[str, Type] = {}
+        """The types that this text defines, or that it uses although they are not known."""
+        check_depth(text)
+        try:
+            plain = _STRING_OR_COMMENT.sub(_without_comment, text)
+            tree = json.loads(plain, parse_constant=_refuse_constant)
+        except ValueError as error:
+            raise InvalidSchema(f"the schema is not JSON: {error}") from None
+        self.root = self._type(tree, "", "the schema")
+
+    def undefined(self) -> list[str]:
+        return [name for name, each in self.named.items() if not each.kind]
+
+    def check_names_and_defaults(self) -> None:
+        """Raises InvalidSchema for faults that do not keep data from being read."""
+        for name, place in self._names:
+            if not _NAME.fullmatch(name):
+                raise InvalidSchema(
+                    f"{place}: {shown(name)} is not a valid name; a name has only the letters A to "
+                    "Z, digits and underscores, and does not begin with a digit"
+                )
+        for place, each in self._defaults:
+            if not self._fits(each.type, each.default, 0):
+                raise InvalidSchema(
+                    f"{place}: the default, {shown(each.default)}, is no value of {each.type}"
+                )
+
+    def _type(self, tree: object, space: str, place: str) -> Type:
+        if isinstance(tree, str):
+            return Type(tree) if tree in PRIMITIVES else self._use(tree, space)
+        if isinstance(tree, list):
+            return self._union(tree, space, place)
+        if not isinstance(tree, dict):
+            raise InvalidSchema(f"{place}: {shown(tree)} is not a type")
+        kind = _required(tree, "type", str, place)
+        if kind in NAMED:
+            made = self._define(tree, kind, space, place)
+        elif kind in ("array", "map"):
+            inner = _required(tree, "items" if kind == "array" else "values", object, place)
+            made = Type(kind, inner=[self._type(inner, space, place)])
+        elif kind in PRIMITIVES:
+            made = Type(kind)
+        else:
+            return self._use(kind, space)
+        own = _KEYS | {"default"} if kind == "enum" else _KEYS
+        made.properties = {key: value for key, value in tree.items() if key not in own}
+        first = self._known.get(made.name) or self.named.get(made.name, made)
+        if first is not made and _outline(first) != _outline(made):
+            raise InvalidSchema(f"{place}: the type {made.name} has two different definitions")
+        return first
+
+    def _use(self, name: str, space: str) -> Type:
+        full = _full_name(name, space)
+        for candidate in (full, name):
+            if found := self.named.get(candidate) or self._known.get(candidate):
+                return found
+        return self.named.setdefault(full, Type("", full))
+
+    def _union(self, tree: list[object], space: str, place: str) -> Type:
+        branches: dict[tuple[str, str], Type] = {}
+        for each in tree:
+            branch = self._type(each, space, place)
+            key = (branch.name, "" if branch.name else branch.kind)
+            if branch.kind == "union":
+                raise InvalidSchema(f"{place}: a union cannot be a branch of a union")
+            if key in branches:
+                raise InvalidSchema(f"{place}: the union has {branch.label} twice")
+            branches[key] = branch
+        return Type("union", inner=list(branches.values()))
+
+    def _define(self, tree: dict[str, Any], kind: str, space: str, place: str) -> Type:
+        given = _text(tree, "namespace")
+        name = _full_name(_required(tree, "name", str, place), space if given is None else given)
+        space = name.rpartition(".")[0]
+        if name in PRIMITIVES or not name:
+            raise InvalidSchema(f"{place}: {shown(name)} cannot be the name of a type")
+        made = self._known.get(name) or self.named.setdefault(name, Type("", name))
+        if name in self._enclosing:
+            raise InvalidSchema(f"{place}: the type {name} is defined again inside itself")
+        if made.kind:
+            made = Type("", name)  # a repeated definition, which is only compared with the first
+        place = f"{kind} {name}"
+        made.kind, made.is_error = ("record", True) if kind == "error" else (kind, False)
+        made.doc = _text(tree, "doc")
+        made.aliases = list(dict.fromkeys(_full_name(a, space) for a in _aliases(tree, place)))
+        self._names += [(part, place) for each in (name, *made.aliases) for part in each.split(".")]
+        if kind == "enum":
+            made.symbols = _required(tree, "symbols", list, place)
+            if not all(isinstance(symbol, str) for symbol in made.symbols):
+                raise InvalidSchema(f'{place}: "symbols" has to be an array of strings')
+            if len(set(made.symbols)) < len(made.symbols):
+                raise InvalidSchema(f"{place}: a symbol is listed twice")
+            self._names += [(symbol, place) for symbol in made.symbols]
+            made.default_symbol = _text(tree, "default")
+            if made.default_symbol not in (None, *made.symbols):
+                raise InvalidSchema(f"{place}: the default {shown(tree['default'])} is no symbol")
+        elif kind == "fixed":
+            made.size = _required(tree, "size", object, place)
+            if type(made.size) is not int or not 0 <= made.size < 2**31 - 8:
+                raise InvalidSchema(f"{place}: {shown(made.size)} is not a size in bytes")
+        else:
+            self._enclosing.add(name)
+            for each in _required(tree, "fields", list, place):
+                self._field(made, each, space)
+            self._enclosing.remove(name)
+        return made
+
+    def _field(self, record: Type, tree: object, space: str) -> None:
+        if not isinstance(tree, dict):
+            raise InvalidSchema(f"{record}: a field has to be an object, not {shown(tree)}")
+        name = _short(_required(tree, "name", str, f"a field of {record.name}"))
+        place = f"field {record.name}.{name}"
+        if name in record.fields:
+            raise InvalidSchema(f"{place} is defined twice")
+        self._names.append((name, place))
+        order = str(tree.get("order", "ascending")).lower()
+        if order not in ("ascending", "descending", "ignore"):
+            raise InvalidSchema(f'{place}: "order" has to be ascending, descending or ignore')
+        made = record.fields[name] = Field(
+            self._type(_required(tree, "type", object, place), space, place),
+            _text(tree, "doc"),
+            "default" in tree,
+            tree.get("default"),
+            order,
+            list(dict.fromkeys(_aliases(tree, place))),
+            {key: value for key, value in tree.items() if key not in _FIELD_KEYS},
+        )
+        is_real = made.type.kind in ("float", "double")
+        if is_real and isinstance(made.default, str) and _REAL.fullmatch(made.default):
+            made.default = float(made.default)
+        if made.has_default:
+            self._defaults.append((place, made))
+
+    def _fits(self, expected: Type, value: object, depth: int) -> bool:
+        """Java does not compare a string with the symbols of an enum or the size of a fixed."""
+        self._steps += 1
+        if self._steps > STEPS_MAX or depth > DEPTH_MAX:
+            raise InvalidSchema(
+                f"the defaults of the schema expand to more than {STEPS_MAX:,} values or "
+                f"{DEPTH_MAX} levels"
+            )
+        depth += 1
+        match expected.kind, value:
+            case "union", _:
+                return any(self._fits(branch, value, depth) for branch in expected.inner)
+            case "array", list(items):
+                return all(self._fits(expected.inner[0], item, depth) for item in items)
+            case "map", dict(items):
+                return all(self._fits(expected.inner[0], item, depth) for item in items.values())
+            case "record", dict(items):
+                return all(
+                    (name in items or each.has_default)
+                    and self._fits(each.type, items.get(name, each.default), depth)
+                    for name, each in expected.fields.items()
+                )
+            case kind, bool():
+                return kind == "boolean"
+            case "int" | "long", int():
+                return value in INTEGERS[expected.kind]
+            case kind, int() | float():
+                return kind in ("float", "double")
+            case kind, str():
+                return kind in ("string", "bytes", "enum", "fixed")
+        return expected.kind == "null" and value is None
+
+
+def _outline(node: Type) -> object:
+    """What two definitions of a name have to agree in. Named types inside it count by name."""
+
+    def use(inner: Type) -> object:
+        return inner.name or _outline(inner)
+
+    fields = [
+        (name, use(each.type), each.has_default, each.default, each.order, each.properties)
+        for name, each in node.fields.items()
+    ]
+    return node.kind, node.properties, node.symbols, node.size, fields, list(map(use, node.inner))
+
+
+def _full_name(name: str, space: str) -> str:
+    return _short(name.removeprefix(".") if "." in name or not space else f"{space}.{name}")
+
+
+def _short(name: str) -> str:
+    if len(name) > NAME_LENGTH_MAX:
+        raise InvalidSchema(f"the name {shown(name)} has more than {NAME_LENGTH_MAX:,} characters")
+    return name
+
+
+def _text(tree: dict[str, Any], key: str) -> str | None:
+    value = tree.get(key)
+    return value if isinstance(value, str) else None
+
+
+def _required(tree: dict[str, Any], key: str, expected: type, place: str) -> Any:
+    if key not in tree:
+        raise InvalidSchema(f'{place}: "{key}" is missing')
+    if not isinstance(tree[key], expected):
+        wanted = "a string" if expected is str else "an array"
+        raise InvalidSchema(f'{place}: "{key}" has to be {wanted}, not {shown(tree[key])}')
+    return tree[key]
+
+
+def _aliases(tree: dict[str, Any], place: str) -> list[str]:
+    aliases = tree.get("aliases", [])
+    if not isinstance(aliases, list) or not all(isinstance(each, str) for each in aliases):
+        raise InvalidSchema(f'{place}: "aliases" has to be an array of strings')
+    return aliases

@@ -1,0 +1,452 @@
+"""Finds why one JSON Schema, the reader, refuses values that another one, the writer, allows.
+
+The verdicts are those of Confluent's registry (its package `json.diff`, with the strict policy),
+so that a change that passes here also passes there. They are not those of logic: for example, they
+ignore `format`, `contains` and `if`, and a new required property may have a `default`.
+
+Each subschema has one shape, such as "string" or "anyOf", and the rules compare pairs of shapes.
+A pair counts as compatible until a rule refutes it; the pairs that asked about it are then looked
+at again. So recursive schemas need no special case, shared definitions are compared once, and
+the comparison itself does not recurse.
+"""
+
+from __future__ import annotations
+
+import operator
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import cached_property, partial
+from itertools import zip_longest
+from typing import Any, Final
+
+from kcluster.registry.formats import json_patterns
+from kcluster.registry.formats.json_nodes import TYPES, Node, step_to
+from kcluster.registry.formats.json_text import is_multiple, write
+
+STEPS_MAX: Final = 500_000
+"""A step looks at one pair of subschemas, one property or one value, and takes microseconds."""
+
+REASONS_MAX: Final = 100
+
+_Allows = Callable[[Any, Any], bool]
+_AT_MOST: Final[_Allows] = operator.le
+_AT_LEAST: Final[_Allows] = operator.ge
+_LIMITS: Final[dict[str, dict[str, _Allows]]] = {
+    "string": {"minLength": _AT_MOST, "maxLength": _AT_LEAST, "pattern": operator.eq},
+    "number": {
+        "minimum": _AT_MOST,
+        "maximum": _AT_LEAST,
+        "exclusiveMinimum": _AT_MOST,
+        "exclusiveMaximum": _AT_LEAST,
+        "multipleOf": lambda reader, writer: is_multiple(writer, of=reader),
+    },
+    "array": {
+        "minItems": _AT_MOST,
+        "maxItems": _AT_LEAST,
+        "minContains": _AT_MOST,
+        "maxContains": _AT_LEAST,
+        "uniqueItems": _AT_MOST,
+    },
+    "object": {"minProperties": _AT_MOST, "maxProperties": _AT_LEAST},
+}
+"""A limit of the reader needs the same keyword in the writer, and must relate to it like this."""
+
+_IMPLIED_BY: Final = {
+    "string": {*_LIMITS["string"]},
+    "number": {*_LIMITS["number"]},
+    "array": {*_LIMITS["array"], "items", "prefixItems", "additionalItems", "contains"}
+    | {"unevaluatedItems"},
+    "object": {*_LIMITS["object"], "properties", "required", "patternProperties", "propertyNames"}
+    | {"additionalProperties", "unevaluatedProperties", "dependentRequired", "dependentSchemas"},
+    "if": {"if", "then", "else"},
+}
+"""The keywords that give a schema without `type` a shape."""
+
+_UNIONS: Final = ("anyOf", "oneOf")
+_COMBINED: Final = ("allOf", *_UNIONS)
+_NESTED: Final = (*_COMBINED, "object", "array", "not")
+
+
+@dataclass(frozen=True, eq=False)
+class _Shape:
+    kind: str
+    """A type, a keyword such as "enum", "anything" or "nothing"."""
+    node: Node
+    members: tuple[Node | _Shape, ...] = ()
+
+    @cached_property
+    def key(self) -> int:
+        """A hash that is equal for shapes with the same text."""
+        return hash((self.kind, repr(self.node.source)))
+
+    @cached_property
+    def values(self) -> dict[object, object]:
+        """The values of an "enum" or a "const", by keys for which 1 is 1.0 and is not true."""
+        values = self.node["enum"] if self.kind == "enum" else [self.node["const"]]
+        return {
+            (write(v, sort=True),) if isinstance(v, dict | list | bool) else v: v for v in values
+        }
+
+
+_Pair = tuple[_Shape, _Shape]
+"""The reader and the writer."""
+
+_Reason = tuple[Node, str, str | Callable[[], str]]
+"""A node, a step from it, and a text. A text that quotes values is only made if it is shown."""
+
+_Findings = Iterator[_Reason | _Pair]
+"""The pairs among them must also be compatible."""
+
+
+class _TooManySteps(Exception):
+    pass
+
+
+def incompatibilities(reader: Node, writer: Node) -> list[str]:
+    try:
+        return _Comparison().run(reader, writer)
+    except _TooManySteps:
+        return [f"#: the comparison of the schemas was given up after {STEPS_MAX:,} steps"]
+
+
+class _Comparison:
+    def __init__(self) -> None:
+        self._steps = 0
+        self._shapes: dict[int, _Shape] = {}
+        self._patterns: dict[str, Any] = {}
+        self._refuted: set[_Pair] = set()
+        self._askers: dict[_Pair, list[_Pair]] = {}
+        self._new: list[_Pair] = []
+        self._current: _Pair
+
+    def run(self, reader: Node, writer: Node) -> list[str]:
+        root = self._current = self._pair(reader, writer)
+        self._holds(root)
+        again: dict[_Pair, None] = {}
+        while self._new or again:
+            pair = self._current = self._new.pop() if self._new else again.popitem()[0]
+            if pair not in self._refuted:
+                # The list also asks about the parts after a refuted one, whose reasons are needed.
+                verdicts = [
+                    len(found) == 2 and self._holds(found) for found in self._compare(*pair)
+                ]
+                if not all(verdicts):
+                    self._refuted.add(pair)
+                    again.update(dict.fromkeys(self._askers[pair]))
+        return [] if self._holds(root) else self._reasons(root)
+
+    def _reasons(self, root: _Pair) -> list[str]:
+        reasons: dict[str, None] = {}
+        pairs, seen = deque([root]), {root}
+        while pairs and len(reasons) < REASONS_MAX:
+            for finding in self._compare(*pairs.popleft()):
+                if len(finding) == 3:
+                    node, step, reason = finding
+                    if len(reasons) < REASONS_MAX:
+                        text = reason if isinstance(reason, str) else reason()
+                        reasons[f"{_short(node.place + step, 300)}: {text}"] = None
+                elif not self._holds(finding) and finding not in seen:
+                    seen.add(finding)
+                    pairs.append(finding)
+        return list(reasons)
+
+    def _holds(self, pair: _Pair) -> bool:
+        """Whether the pair is compatible, as far as is known."""
+        self._spend(1)
+        reader, writer = pair
+        if reader.kind not in _NESTED and writer.kind not in _COMBINED:
+            return next(self._compare(reader, writer), None) is None
+        if pair in self._refuted:
+            return False
+        if pair not in self._askers:
+            self._spend(4)
+            self._askers[pair] = []
+            self._new.append(pair)
+        self._askers[pair].append(self._current)
+        return True
+
+    def _spend(self, steps: int) -> None:
+        self._steps += steps
+        if self._steps > STEPS_MAX:
+            raise _TooManySteps
+
+    def _pair(self, reader: Node, writer: Node) -> _Pair:
+        return self._shape(reader), self._shape(writer)
+
+    def _shape(self, node: Node | _Shape) -> _Shape:
+        if isinstance(node, _Shape):
+            return node
+        if node.target is not None and node.is_alias:
+            node = node.target
+        if id(node) not in self._shapes:
+            self._shapes[id(node)] = _shape_of(node)
+        return self._shapes[id(node)]
+
+    def _members(self, shape: _Shape) -> list[_Shape]:
+        self._spend(len(shape.members))
+        return list({member.key: member for member in map(self._shape, shape.members)}.values())
+
+    def _compare(self, reader: _Shape, writer: _Shape) -> _Findings:
+        new, old = reader.node, writer.node
+        kind = "number" if reader.kind == "integer" else reader.kind
+        if kind == "anything" or writer.kind == "nothing":
+            return
+        if kind in _COMBINED or writer.kind in _COMBINED:
+            yield from self._combined(reader, writer)
+        elif writer.kind not in (reader.kind, "integer" if kind == "number" else kind):
+            # Kafka Connect has changed the type with which it describes decimals.
+            if not new.get("connect.type") == old.get("connect.type") == "bytes":
+                yield new, "", partial(_differ, reader, writer)
+        elif kind in ("enum", "const"):
+            self._spend(len(writer.values) // 10)
+            if lost := [value for key, value in writer.values.items() if key not in reader.values]:
+                yield new, f"/{kind}", lambda: f"the reader lacks the writer's {_shown(*lost[:10])}"
+        elif kind == "not":
+            if not self._holds(self._pair(old["not"], new["not"])):
+                yield new, "/not", "the reader excludes values that the writer does not exclude"
+        elif kind in _LIMITS:
+            for word, allows in _LIMITS[kind].items():
+                limit = new.get(word, False)
+                if limit is not False and not (word in old and allows(limit, old[word])):
+                    yield new, f"/{word}", partial(_stricter, limit, old.get(word))
+            if kind == "object":
+                yield from self._properties(new, old)
+                yield from self._dependencies(new, old)
+                yield from self._others(new, old, "Properties")
+            elif kind == "array":
+                yield from self._items(new, old)
+                yield from self._others(new, old, "Items")
+
+    def _combined(self, reader: _Shape, writer: _Shape) -> _Findings:
+        new, old = self._members(reader), self._members(writer)
+        node, problem = reader.node, partial(_differ, reader, writer)
+        if writer.kind not in _COMBINED:
+            if len(new) == 1:
+                yield new[0], writer
+            elif reader.kind == "allOf" or not any(self._holds((one, writer)) for one in new):
+                yield node, "", problem
+            return
+        if reader.kind not in _COMBINED:
+            if len(old) == 1:
+                yield reader, old[0]
+            elif writer.kind in _UNIONS or not any(self._holds((reader, one)) for one in old):
+                yield node, "", problem
+            return
+        if not (
+            reader.kind in (writer.kind, "anyOf")
+            or (len(old) == 1 and (len(new) == 1 or reader.kind == "oneOf"))
+            or (len(new) == 1 and writer.kind == "allOf")
+        ):
+            yield node, "", problem
+            return
+        if len(new) > len(old) and reader.kind == "allOf":
+            yield node, "", f"the reader has {len(new)} conditions, the writer only {len(old)}"
+        elif len(new) < len(old) and writer.kind in _UNIONS:
+            yield node, "", f"the writer has {len(old)} alternatives, the reader only {len(new)}"
+        elif unmatched := self._unmatched(new, old):
+            lost = _short(unmatched[0][1].node.place, 100)
+            yield node, "", f"no member of the reader's {reader.kind} reads the writer's {lost}"
+            # What is left over on both sides most likely belongs together, and has better reasons.
+            yield from unmatched
+
+    def _unmatched(self, new: list[_Shape], old: list[_Shape]) -> list[_Pair]:
+        """Each member of the shorter list needs a compatible member of the other for itself.
+        Returns the members that are left over in a largest matching, in refuted pairs."""
+        keys = {member.key for member in new} & {member.key for member in old}
+
+        def order(member: _Shape) -> tuple[bool, int]:
+            return (False, member.key) if member.key in keys else (True, 0)
+
+        # Most members are unchanged or keep their order, which spares the test of all pairs.
+        if all(map(self._holds, zip(sorted(new, key=order), sorted(old, key=order), strict=False))):
+            return []
+        readers = {one: [other for other in new if self._holds((other, one))] for one in old}
+        partner: dict[_Shape, _Shape] = {}
+        for start in old:  # Kuhn's algorithm, with a breadth-first search for each path
+            before: dict[_Shape, _Shape | None] = dict.fromkeys(readers[start])
+            reached = list(before)
+            for end in reached:
+                if end not in partner:
+                    while (previous := before[end]) is not None:
+                        partner[end], end = partner[previous], previous
+                    partner[end] = start
+                    break
+                self._spend(1 + len(readers[partner[end]]) // 10)
+                further = [other for other in readers[partner[end]] if other not in before]
+                before.update(dict.fromkeys(further, end))
+                reached += further
+        matched = set(partner.values())
+        left = sorted((one for one in new if one not in partner), key=lambda one: one.kind)
+        right = sorted((one for one in old if one not in matched), key=lambda one: one.kind)
+        return list(zip(left, right, strict=False))
+
+    def _properties(self, new: Node, old: Node) -> _Findings:
+        ours, theirs = new.get("properties", {}), old.get("properties", {})
+        self._spend(len(ours) + len(theirs) + len(new.get("required", ())) // 10)
+        self._spend(len(old.get("required", ())) // 10)
+        required = set(new.get("required", ()))
+        required -= theirs.keys() & old.get("required", ())
+        for name in ours | theirs:
+            self._spend(len(name) // 500)
+            step = step_to("properties", name)
+            reader, writer = ours.get(name), theirs.get(name)
+            is_unchecked = not reader and writer is None and _is_open(old, "Properties")
+            if (
+                reader is not None
+                and name in required
+                and not (is_unchecked or _has_default(reader))
+            ):
+                yield new, step, "the reader requires this property and has no default for it"
+            if reader is not None and writer is not None:
+                yield self._pair(reader, writer)
+                continue
+            lacking = new if reader is None else old
+            cover = _cover(lacking, "Properties")
+            for pattern, schema in lacking.get("patternProperties", {}).items():
+                matches = self._matches(pattern, name)
+                if matches is None:
+                    yield new, step, "RE2 cannot tell whether the patternProperties match this name"
+                if matches:
+                    cover = schema
+                    break
+            yield from self._one_sided(new, old, step, reader, writer, cover, "Properties")
+
+    def _items(self, new: Node, old: Node) -> _Findings:
+        reader, writer = (
+            None if node.get("items") is node.get("additionalItems") else node.get("items")
+            for node in (new, old)
+        )
+        if reader is not None and writer is not None:
+            yield self._pair(reader, writer)
+        elif reader is not None and reader.source is not True:
+            yield reader, "", "the reader describes the items, and the writer allows any"
+        ours, theirs = new.get("prefixItems", []), old.get("prefixItems", [])
+        self._spend(len(ours) + len(theirs))
+        for reader, writer in zip_longest(ours, theirs):
+            if reader is not None and writer is not None:
+                yield self._pair(reader, writer)
+            else:
+                step = (writer if reader is None else reader).step
+                cover = _cover(new if reader is None else old, "Items")
+                yield from self._one_sided(new, old, step, reader, writer, cover, "Items")
+
+    def _one_sided(
+        self, new: Node, old: Node, step: str, reader: Any, writer: Any, cover: Any, what: str
+    ) -> _Findings:
+        """Only one side names a property or an item. `cover` describes it on the other side."""
+        noun = "property" if what == "Properties" else "item"
+        if cover is not None:
+            yield self._pair(cover, writer) if reader is None else self._pair(reader, cover)
+        elif reader is None:
+            if not _is_open(new, what) and writer.source is not False:
+                yield new, step, f"the writer has this {noun}, and the reader does not allow it"
+        elif _is_open(old, what) and self._shape(reader).kind != "anything":
+            why = f"the writer allows any value there, since its additional{what} is not false"
+            yield new, step, f"the reader adds this {noun}, and {why}"
+
+    def _others(self, new: Node, old: Node, what: str) -> _Findings:
+        """Compares what applies to the properties or items that a schema does not name."""
+        for word in (f"additional{what}", f"unevaluated{what}"):
+            reader, writer = new.get(word), old.get(word)
+            if reader is None or reader.source is True:
+                continue
+            if writer is None or writer.source is True:
+                verb = "forbids" if reader.source is False else "restricts"
+                yield reader, "", f"the reader {verb} other {what.lower()}; the writer allows any"
+            else:
+                yield self._pair(reader, writer)
+
+    def _dependencies(self, new: Node, old: Node) -> _Findings:
+        for name, needed in new.get("dependentRequired", {}).items():
+            before = old.get("dependentRequired", {}).get(name, ())
+            self._spend(1 + (len(needed) + len(before)) // 10)
+            if added := sorted(set(needed).difference(before)):
+                yield new, "", partial(_depends, name, added)
+        for name, reader in new.get("dependentSchemas", {}).items():
+            if (writer := old.get("dependentSchemas", {}).get(name)) is None:
+                self._spend(1)
+                yield reader, "", "only the reader has this dependency"
+            else:
+                yield self._pair(reader, writer)
+
+    def _matches(self, pattern: str, name: str) -> bool | None:
+        """None if RE2 refuses the pattern. Other engines can take exponential time."""
+        if pattern not in self._patterns:
+            self._spend(2000 + 50 * min(len(pattern), json_patterns.PATTERN_CHARS_MAX))
+            self._patterns[pattern] = json_patterns.compiled(pattern, memory_bytes=1 << 18)
+        compiled = self._patterns[pattern]
+        if compiled is None:
+            self._spend(1)
+            return None
+        self._spend(2 + len(name) * compiled.programsize // 200)
+        return compiled.search(name.encode(errors="replace")) is not None
+
+
+def _shape_of(node: Node) -> _Shape:
+    """A schema that has several shapes, such as a type and an enum, is the "allOf" of them."""
+    if node.source is False:
+        return _Shape("nothing", node)
+    parts = [_Shape(word, node) for word in ("enum", "const", "not") if word in node]
+    parts += [_Shape(word, node, tuple(node[word])) for word in _COMBINED if word in node]
+    types = node.get("type")
+    if isinstance(types, list):
+        parts.append(_Shape("anyOf", node, tuple(_Shape(one, node) for one in types)))
+    elif types is not None:
+        parts.append(_Shape(types, node))
+    for kind, words in _IMPLIED_BY.items():
+        if (types is None or kind == "if") and not words.isdisjoint(node):
+            parts.append(_Shape(kind, node))
+    if node.target is not None:
+        return _Shape("allOf", node, (*parts, node.target))
+    if len(parts) > 1:
+        return _Shape("allOf", node, tuple(parts))
+    return parts[0] if parts else _Shape("anything", node)
+
+
+def _cover(node: Node, what: str) -> Node | None:
+    """The schema of the properties or items that are not named, unless it is true or false."""
+    found: Node | None = node.get(f"additional{what}", node.get(f"unevaluated{what}"))
+    return None if found is None or isinstance(found.source, bool) else found
+
+
+def _is_open(node: Node, what: str) -> bool:
+    """Whether properties or items that are not named can have any value."""
+    others = node.get(f"additional{what}", node.get(f"unevaluated{what}"))
+    return (others is None or others.source is True) and not node.get(f"pattern{what}")
+
+
+def _has_default(node: Node) -> bool:
+    return "default" in node or "default" in (node.target or ())
+
+
+def _differ(reader: _Shape, writer: _Shape) -> str:
+    return f"the reader has {_named(reader)}, the writer {_named(writer)}"
+
+
+def _stricter(limit: object, before: object) -> str:
+    return (
+        f"the reader has {_shown(limit)}, the writer {'none' if before is None else _shown(before)}"
+    )
+
+
+def _depends(name: str, added: list[str]) -> str:
+    return f"only the reader requires {_shown(*added)} if {_shown(name)} is present"
+
+
+def _named(shape: _Shape) -> str:
+    if shape.kind == "anyOf" and "anyOf" not in shape.node:
+        return f"the types {_shown(*shape.node['type'][:7])}"
+    if shape.kind == "allOf" and "allOf" not in shape.node:
+        kinds = [member.kind if isinstance(member, _Shape) else "$ref" for member in shape.members]
+        return " with ".join(kinds)
+    names = {"anything": "no restriction", "nothing": "the schema false"}
+    return f"the type {shape.kind}" if shape.kind in TYPES else names.get(shape.kind, shape.kind)
+
+
+def _shown(*values: object) -> str:
+    return _short(", ".join(map(write, values)), 100)
+
+
+def _short(text: str, chars: int) -> str:
+    return text if len(text) <= chars else f"{text[: chars // 2]}…{text[-chars // 2 :]}"

@@ -1,0 +1,119 @@
+"""JSON Schema, drafts 4 to 2020-12."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator, Mapping
+
+from kcluster.registry.formats import json_text
+from kcluster.registry.formats.json_comparison import incompatibilities
+from kcluster.registry.formats.json_nodes import Document, Graph, Node
+from kcluster.registry.formats.schema import (
+    InvalidSchema,
+    InvalidValue,
+    Schema,
+    SchemaField,
+    SchemaType,
+    imported,
+)
+
+
+class JsonSchema(Schema):
+    type = SchemaType.JSON
+
+    def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
+        documents = {}
+        for name, other in references.items():
+            if not isinstance(other, JsonSchema):
+                raise InvalidSchema(f"the reference {name!r} has the type {other.type}, not JSON")
+            documents[name] = other._document
+        self._document: Document = Document(_read(text), documents)
+        try:
+            self._graph = Graph(self._document)
+        except InvalidSchema as error:  # Values are JSON, so they can be read without the graph.
+            self._graph, self.flaw = Graph(Document(True, {})), str(error)
+        self.text = json_text.write(self._document.root)
+
+    @classmethod
+    def names_in(cls, text: str) -> list[str]:
+        return list(_missing(text))
+
+    @classmethod
+    def optional_names_in(cls, text: str) -> list[str]:
+        """The names of `names_in` that only unused parts have. This schema is valid without them,
+        but another schema that refers to such a part needs them."""
+        return [name for name, is_needed in _missing(text).items() if not is_needed]
+
+    def normalized(self) -> str:
+        return json_text.write(self._document.root, sort=True)
+
+    def type_names(self) -> list[str]:
+        root = self._document.root
+        title = root.get("title") if isinstance(root, dict) else None
+        return [title] if title and isinstance(title, str) else []
+
+    def cannot_read(self, writer: Schema) -> list[str]:
+        assert isinstance(writer, JsonSchema)
+        if flaw := self.flaw or writer.flaw:
+            return [f"an invalid schema cannot be compared: {flaw}"]
+        return incompatibilities(self._graph.root, writer._graph.root)
+
+    def decode(self, data: bytes) -> object:
+        """A number that a float would change is a Decimal. The value is not validated, just as
+        Confluent's deserializer for Java does not validate it by default."""
+        try:
+            return json_text.read(data, json_text.float_if_exact)
+        except ValueError as error:
+            raise InvalidValue(f"the value is not JSON: {error}") from None
+
+    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        if self.flaw and like is None:  # A value that replaces an earlier one is not validated.
+            raise InvalidValue(f"an invalid schema cannot validate the value: {self.flaw}")
+        try:
+            text = json_text.write(value)
+        except ValueError as error:
+            raise InvalidValue(f"the value is not JSON: {error}") from None
+        # The registry encodes nothing, and so it saves the 8 MiB of the library that validates.
+        imported(self.type, "json_validation").validate(self._graph, text)
+        return text.encode()
+
+    def fields(self) -> Iterator[SchemaField]:
+        return _fields(self._graph.root)
+
+
+def _fields(start: Node) -> Iterator[SchemaField]:
+    for node in _alternatives(start):
+        named = dict(node.get("properties", {}))
+        if (others := node.get("additionalProperties")) is not None and "not" not in others:
+            named["*"] = others
+        for name, each in named.items():
+            given = [one.get("type", []) for one in _alternatives(each)]
+            types = {kind for one in given for kind in ([one] if isinstance(one, str) else one)}
+            kinds = " ".join(sorted(types - {"null"})) or "any"
+            yield SchemaField(name, functools.partial(_fields, each), type=kinds)
+
+
+def _alternatives(start: Node) -> list[Node]:
+    """The subschemas that can describe the value of this one, or the items of that value."""
+    nodes, known = [start], {id(start)}
+    for node in nodes:
+        lists = (node.get(word, ()) for word in ("allOf", "anyOf", "oneOf", "prefixItems"))
+        single = (node.target, *map(node.get, ("items", "then", "else")))
+        for each in (*single, *(one for some in lists for one in some)):
+            if each is not None and id(each) not in known:
+                known.add(id(each))
+                nodes.append(each)
+    return nodes
+
+
+def _missing(text: str) -> dict[str, bool]:
+    missing: dict[str, bool] = {}
+    Graph(Document(_read(text), {}), missing)
+    return missing
+
+
+def _read(text: str) -> object:
+    try:
+        return json_text.read(text.removeprefix("\ufeff"))
+    except ValueError as error:
+        raise InvalidSchema(f"the schema cannot be read as JSON: {error}") from None

@@ -1,0 +1,77 @@
+"""Reads and writes JSON without changing a number or the order of keys."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from decimal import Context, Decimal
+from typing import Any, Final, NoReturn
+
+from kcluster.registry.formats.schema import DEPTH_MAX
+
+_TOO_DEEP: Final = f"it is nested more than {DEPTH_MAX} levels deep"
+_quoted: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
+
+
+class Exact(Decimal):
+    """A number with a fraction or an exponent, which messages show as JSON has it."""
+
+    __slots__ = ()
+    __repr__ = Decimal.__str__
+
+
+def read(text: str | bytes, number: Callable[[str], object] = Exact) -> Any:
+    """`number` converts the numbers that have a fraction or an exponent. Raises ValueError."""
+    try:
+        value = json.loads(text, parse_float=number, parse_constant=_refuse)
+    except RecursionError:
+        raise ValueError(_TOO_DEEP) from None
+    except ArithmeticError:
+        raise ValueError("the exponent of a number is too large") from None
+    level = [value]
+    for _ in range(DEPTH_MAX + 1):
+        level = [
+            inner
+            for outer in level
+            if isinstance(outer, dict | list)
+            for inner in (outer.values() if isinstance(outer, dict) else outer)
+        ]
+        if not level:
+            return value
+    raise ValueError(_TOO_DEEP)
+
+
+def float_if_exact(text: str) -> float | Decimal:
+    """A number that a float would change is a Decimal."""
+    number, exact = float(text), Decimal(text)
+    return number if Decimal(repr(number)) == exact else exact
+
+
+def write(value: object, *, sort: bool = False) -> str:
+    """The text without spaces. Raises ValueError."""
+
+    def text(value: object, depth: int) -> str:
+        if depth > DEPTH_MAX:
+            raise ValueError(_TOO_DEEP)
+        if isinstance(value, dict) and all(isinstance(key, str) for key in value):
+            keys = sorted(value) if sort else value
+            return "{" + ",".join([f"{_quoted(k)}:{text(value[k], depth + 1)}" for k in keys]) + "}"
+        if isinstance(value, list | tuple):
+            return "[" + ",".join([text(item, depth + 1) for item in value]) + "]"
+        if isinstance(value, Decimal) and value.is_finite():
+            return str(value)
+        if isinstance(value, str | int | float | None):
+            return _quoted(value)
+        raise ValueError(f"JSON cannot hold this {type(value).__name__}")
+
+    # UTF-8 has no bytes for half of a surrogate pair, so such a character stays an escape.
+    return text(value, 0).encode(errors="backslashreplace").decode()
+
+
+def is_multiple(number: int | Decimal, of: int | Decimal) -> bool:
+    """Also False if the quotient has more than 1,000 digits, which takes too long to compute."""
+    return Context(prec=1000, traps=[]).remainder(number, of) == 0
+
+
+def _refuse(word: str) -> NoReturn:
+    raise ValueError(f"{word} is not a number of JSON")

@@ -1,0 +1,85 @@
+"""Validates a value against a JSON Schema, with the library `jsonschema`."""
+
+from __future__ import annotations
+
+import inspect
+import itertools
+import re
+import sys
+from collections.abc import Iterator
+from decimal import Decimal
+from typing import Any, Final
+
+from jsonschema import Draft202012Validator, ValidationError, validators
+from jsonschema.exceptions import best_match
+from referencing import Registry, Resource
+
+from kcluster.registry.formats import json_patterns, json_text
+from kcluster.registry.formats.json_nodes import Graph, step_to
+from kcluster.registry.formats.schema import InvalidValue
+
+REFS_MIN: Final = 20_000
+"""A validation may follow this many `$ref`, and one more for each character of the value."""
+
+_FRAMES_SPARE: Final = 350
+"""The stack that the deepest schema without `$ref` needs."""
+
+
+def validate(graph: Graph, text: str) -> None:
+    """Raises InvalidValue if the JSON in `text` does not fit the schema."""
+    followed = itertools.count()
+
+    def ref(validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
+        if next(followed) > REFS_MIN + len(text):
+            raise InvalidValue(f"the validation was given up after {REFS_MIN + len(text):,} $ref")
+        if _stack_depth() > sys.getrecursionlimit() - _FRAMES_SPARE:
+            raise InvalidValue("the validation was given up: too many $ref lead into each other")
+        return validator.descend(value, graph.targets[address])  # type: ignore[no-any-return]
+
+    keywords = {"$ref": ref, "pattern": _pattern, "multipleOf": _multiple_of, "not": _not}
+    registry: Any = Registry(retrieve=lambda uri: Resource.opaque(graph.targets[uri]))  # type: ignore[call-arg]
+    validator = validators.extend(Draft202012Validator, keywords)(graph.root, registry=registry)
+    try:
+        errors = validator.iter_errors(json_text.read(text, _number))
+        error = best_match(itertools.islice(errors, 10))
+    except re.error as problem:
+        raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None
+    if error is not None:
+        where = f"at {step_to(*error.absolute_path)}, " if error.absolute_path else ""
+        raise InvalidValue(f"the value does not fit the schema: {where}{error.message:.300}")
+
+
+def _number(text: str) -> int | Decimal:
+    """1.0 is an integer in JSON Schema."""
+    number = json_text.Exact(text)
+    is_whole = number.adjusted() < 1000 and number == number.to_integral_value()
+    return int(number) if is_whole else number
+
+
+def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator[Any]:
+    """Python's `re` evaluates only what RE2 lacks, such as lookahead, since it can be slow."""
+    if isinstance(value, str):
+        compiled = json_patterns.compiled(pattern, memory_bytes=8 << 20)
+        if compiled is None:
+            found = re.search(pattern, value)
+        else:
+            found = compiled.search(value.encode(errors="replace"))
+        if not found:
+            yield ValidationError(f"{value!r} does not match {pattern!r}")
+
+
+def _multiple_of(validator: Any, factor: Any, value: Any, _: object) -> Iterator[Any]:
+    if validator.is_type(value, "number") and not json_text.is_multiple(value, of=factor):
+        yield ValidationError(f"{value} is not a multiple of {factor}")
+
+
+def _not(validator: Any, schema: Any, value: object, _: object) -> Iterator[Any]:
+    if validator.evolve(schema=schema).is_valid(value):
+        yield ValidationError(f"{value!r} is not allowed")
+
+
+def _stack_depth() -> int:
+    frame, depth = inspect.currentframe(), 0
+    while frame is not None:
+        frame, depth = frame.f_back, depth + 1
+    return depth

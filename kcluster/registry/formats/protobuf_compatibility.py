@@ -1,0 +1,172 @@
+"""Finds the changes between two `.proto` files that Confluent's registry refuses.
+
+Message types are matched by name, and fields by number. The rules follow "Updating A Message Type"
+of the Protobuf language guide, as Confluent's `SchemaDiff` applies them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from google.protobuf.descriptor_pb2 import DescriptorProto, FeatureSet, FileDescriptorProto
+
+from kcluster.registry.formats.protobuf_compiler import messages_in, scope_of
+from kcluster.registry.formats.protobuf_text import Field, label_of, oneof_of, type_of
+
+_READ_AS: Final = {
+    **dict.fromkeys(("int64", "uint32", "uint64", "bool"), "int32"),
+    "sint64": "sint32",
+    "sfixed32": "fixed32",
+    "sfixed64": "fixed64",
+    "bytes": "string",
+}
+"""Scalar types with the same encoding can replace each other."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Message:
+    name: str
+    """The name without the package."""
+    definition: DescriptorProto
+    file: FileDescriptorProto
+
+
+class Types:
+    """The message types of a file, and of the files that it imports."""
+
+    def __init__(self, file: FileDescriptorProto, imported: Iterable[FileDescriptorProto]) -> None:
+        self.package = file.package
+        self.by_full_name = {
+            name: _Message(name[len(scope_of(each)) + 1 :], message, each)
+            for each in (file, *imported)
+            for name, message in messages_in(each)
+        }
+        self.own = {
+            message.name: name
+            for name, message in self.by_full_name.items()
+            if message.file is file and not message.definition.options.map_entry
+        }
+
+    def shape(self, field: Field) -> tuple[str, str]:
+        """A text that is equal for types that can replace each other, and the full name of the
+        message type that has to be compared as well, if there is one."""
+        if field.type == Field.TYPE_ENUM:
+            return "int32", ""
+        if not field.type_name:
+            return _READ_AS.get(type_of(field), type_of(field)), ""
+        message = self.by_full_name[field.type_name]
+        if not message.definition.options.map_entry:
+            return f"{Field.Type.Name(field.type)} {message.name}", field.type_name
+        (key, _), (value, name) = map(self.shape, message.definition.field)
+        return f"map {key} {value}", name
+
+    def shown(self, field: Field) -> str:
+        message = self.by_full_name.get(field.type_name)
+        if message and message.definition.options.map_entry:
+            return f"map<{', '.join(map(self.shown, message.definition.field))}>"
+        return "group " * (field.type == Field.TYPE_GROUP) + type_of(field).lstrip(".")
+
+
+def incompatibilities(reader: Types, writer: Types) -> Iterator[str]:
+    """Each pair of message types is compared once, however many fields use it."""
+    if reader.package != writer.package:
+        yield (
+            f"the package is '{reader.package}' for the reader "
+            f"and '{writer.package}' for the writer (PACKAGE_CHANGED)"
+        )
+    pairs = []
+    for name, full_name in writer.own.items():
+        if name in reader.own:
+            pairs.append((reader.own[name], full_name))
+        else:
+            yield f"{name}: the reader lacks this message type of the writer (MESSAGE_REMOVED)"
+    seen = {("", ""), *pairs}
+    for read_name, written_name in pairs:
+        read, written = reader.by_full_name[read_name], writer.by_full_name[written_name]
+        yield from _of_presence(read, written)
+        written_fields = {field.number: field for field in written.definition.field}
+        for field in read.definition.field:
+            if (other := written_fields.get(field.number)) is None:
+                continue
+            (shape, name), (other_shape, other_name) = reader.shape(field), writer.shape(other)
+            label, other_label = label_of(field, read.file), label_of(other, written.file)
+            if shape != other_shape:
+                yield (
+                    f"{_place(read, field)}: the reader's type {reader.shown(field)} cannot read "
+                    f"the writer's type {writer.shown(other)} ({_change(shape, other_shape)})"
+                )
+            elif (name, other_name) not in seen:
+                seen.add((name, other_name))
+                pairs.append((name, other_name))
+            elif label and other_label and label != other_label and _is_number(shape):
+                yield (
+                    f"{_place(read, field)}: this number is {label} for the reader "
+                    f"and {other_label} for the writer (FIELD_NUMERIC_LABEL_CHANGED)"
+                )
+
+
+def _of_presence(read: _Message, written: _Message) -> Iterator[str]:
+    """The changes of which fields must be set, and of which fields exclude each other."""
+    ours = {field.number: oneof_of(field, read.definition) for field in read.definition.field}
+    theirs = {each.number: oneof_of(each, written.definition) for each in written.definition.field}
+    remaining = {*ours.values(), *(oneof for number, oneof in theirs.items() if number in ours)}
+    for field in written.definition.field:
+        if field.number in ours:
+            continue
+        if _is_required(field):
+            yield (
+                f"{_place(written, field)}: the reader lacks this required field of the writer "
+                "(REQUIRED_FIELD_REMOVED)"
+            )
+        elif (oneof := theirs[field.number]) and oneof in remaining:
+            yield (
+                f"{_place(written, field)}: the reader lacks this field of the writer's oneof "
+                f"{oneof} (ONEOF_FIELD_REMOVED)"
+            )
+    origins: dict[str, dict[str | int, str]] = {}
+    for field in read.definition.field:
+        if field.number not in theirs:
+            if _is_required(field):
+                yield (
+                    f"{_place(read, field)}: the reader requires this field, which the writer "
+                    "lacks (REQUIRED_FIELD_ADDED)"
+                )
+        elif oneof := ours[field.number]:
+            origins.setdefault(oneof, {})[theirs[field.number] or field.number] = field.name
+    for oneof, names in origins.items():
+        if len(names) > 1:
+            moved = sum(isinstance(origin, int) for origin in names)
+            code = (
+                "MULTIPLE_FIELDS_MOVED_TO_ONEOF" if moved > 1 else "FIELD_MOVED_TO_EXISTING_ONEOF"
+            )
+            yield (
+                f"{read.name}.{oneof}: the reader's oneof keeps only one of the fields "
+                f"{', '.join(names.values())}, which the writer can set together ({code})"
+            )
+
+
+def _is_required(field: Field) -> bool:
+    presence = field.options.features.field_presence
+    return field.label == Field.LABEL_REQUIRED or presence == FeatureSet.LEGACY_REQUIRED
+
+
+def _is_number(shape: str) -> bool:
+    return " " not in shape and shape != "string"
+
+
+def _change(shape: str, other: str) -> str:
+    """Confluent's name for a change of type."""
+    if shape.startswith("map ") and other.startswith("map "):
+        pairs = zip(shape.split(" ", 2), other.split(" ", 2), strict=True)
+        return next(_change(ours, theirs) for ours, theirs in pairs if ours != theirs)
+    if " " not in shape + other:
+        return "FIELD_SCALAR_KIND_CHANGED"
+    if shape.startswith("TYPE_MESSAGE") and other.startswith("TYPE_MESSAGE"):
+        return "FIELD_NAMED_TYPE_CHANGED"
+    return "FIELD_KIND_CHANGED"
+
+
+def _place(message: _Message, field: Field) -> str:
+    return f"{message.name}.{field.name} (field {field.number})"

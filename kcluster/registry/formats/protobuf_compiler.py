@@ -1,0 +1,347 @@
+"""Turns `.proto` text into a descriptor, and checks descriptors, with Google's compiler protoc.
+
+protoc runs in a short-lived process, so that its memory and its crashes stay out of this one. It
+gets all imported files as descriptors. It would look for each import on the disk first, also in the
+`include` directory beside Python, so every imported name gets a prefix that no file there has.
+
+Confluent's parser accepts fields whose names in JSON collide, enums that do not begin with 0, and
+enum values that share a number. protoc gets such a file with options and enum values that make it
+valid, and these additions are removed from its output.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import subprocess
+import tempfile
+import threading
+from collections.abc import Container, Iterable, Iterator, MutableSequence
+from pathlib import Path
+from typing import Any, Final
+
+import grpc_tools
+from google.protobuf import text_encoding
+from google.protobuf.descriptor_pb2 import (
+    DescriptorProto,
+    EnumDescriptorProto,
+    EnumValueDescriptorProto,
+    FileDescriptorProto,
+    FileDescriptorSet,
+)
+
+from kcluster.basics import interpreter
+from kcluster.errors import KclusterError
+from kcluster.registry.formats.cache import LruCache
+from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema
+
+SECONDS_MAX: Final = 10
+"""How long protoc may work on one schema."""
+
+META: Final = "confluent/meta.proto"
+
+ADDED: Final = "kcluster_added_"
+"""How the names of added enum values begin, and the reserved names that mark added options."""
+
+_LENIENT_OPTIONS: Final = {
+    "message": "deprecated_legacy_json_field_conflicts",
+    "enum": "allow_alias",
+}
+_TOO_STRICT: Final = re.compile("JSON name|first enum value must be zero|uses the same enum value")
+_PREFIX: Final = "kcluster-import:"
+_NAME: Final = "schema.proto"
+_MAP_ENTRY: Final = "kcluster_map_entry"
+_SPECIAL_IMPORTS: Final = {("import", "public"), ("import", "weak"), ("import", "option")}
+_WARNING: Final = re.compile(r"\S+ warning: |WARNING: |[WI]\d{4} |\s*$")
+_TOKEN: Final = re.compile(
+    r"""//[^\n]*|/\*.*?(?:\*/|\Z)|(?P<token>"(?:[^"\\\n]|\\.)*+"?|'(?:[^'\\\n]|\\.)*+'?|[\w.]+|\S)""",
+    re.DOTALL,
+)
+_SYNTAX_ERROR: Final = re.compile(
+    r"line \d+, column \d+: (Expected|Missing|Reached|Unmatched|Unexpected|Unrecognized syntax"
+    r"|Invalid (control|escape)|Interpreting|End-of-file|Need space|Multiline|String literals)"
+)
+"""How the messages of protoc's tokenizer and parser begin."""
+
+_OUTPUTS_BYTES_MAX: Final = 4 << 20
+_OUTPUT_BYTES_MIN: Final = 2100
+"""A smaller output counts as this many bytes, so that at most 2,000 outputs are kept."""
+_outputs = LruCache[bytes | str](_OUTPUTS_BYTES_MAX)
+"""The descriptors that protoc wrote lately, or its reasons for `Unlinked`, by the hash of its
+input. Each serializer that starts sends the same schemas several times."""
+
+
+class Unlinked(InvalidSchema):
+    """A file has a valid syntax, but lacks an import or a definition, or breaks another rule.
+    Confluent's registry only checks the syntax in the mode IMPORT."""
+
+
+class Source:
+    """A `.proto` text, and what has to be known about it before protoc runs."""
+
+    def __init__(self, text: str) -> None:
+        self.imports: list[str] = []
+        self.map_entries = 0
+        """Java's serializer writes a map as a nested message with `option map_entry = true`."""
+        pieces: list[str] = []
+        copied = depth = 0
+        uses_meta = False
+        before = ("", "", "")
+        starts = (0, 0, 0)
+        for match in _TOKEN.finditer(text):
+            if not (token := match["token"]):
+                continue
+            if token in ("{", "<", "["):
+                depth += 1
+                if depth > DEPTH_MAX:
+                    raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
+            elif token in ("}", ">", "]"):
+                depth = max(depth - 1, 0)
+            elif token[0] in "\"'" and (before[2] == "import" or before[1:] in _SPECIAL_IMPORTS):
+                self.imports.append(_unquoted(token))
+                pieces += [text[copied : match.start() + 1], _PREFIX]
+                copied = match.start() + 1
+            elif token == "true" and before == ("option", "map_entry", "="):
+                # protoc refuses this option in text. A reserved name marks the message instead.
+                self.map_entries += 1
+                pieces += [text[copied : starts[0]], f'reserved "{_MAP_ENTRY}"']
+                copied = match.end()
+            elif before[2] == "(" and re.match(r"\.?confluent\.\w+_meta\b", token):
+                uses_meta = True
+            before, starts = (*before[1:], token), (*starts[1:], match.start())
+        self.for_protoc = "".join(pieces) + text[copied:]
+        if uses_meta and META not in self.imports:  # Confluent's registry needs no import for it
+            self.imports.append(META)
+            self.for_protoc += f'\nimport "{_PREFIX}{META}";'
+
+
+def without_custom_options(text: str, files: Container[str]) -> str:
+    """The text without its custom options, which have no effect on the encoding, and without the
+    imports that are not among `files`."""
+    matches = [each for each in _TOKEN.finditer(text) if each["token"]]
+    tokens = [each[0] for each in matches]
+
+    def next_of(stops: str, index: int) -> int:
+        """The index of the next of these tokens outside of brackets, or else of the last token."""
+        depth = 0
+        while index < len(tokens) - 1 and (depth or tokens[index] not in stops):
+            depth += (tokens[index] in "[{<") - (tokens[index] in "]}>")
+            index += 1
+        return index
+
+    pieces, copied, index = [], 0, 0
+    while index < len(tokens) - 1:
+        first, word, kept = index, tokens[index], []
+        names = [each for each in tokens[index + 1 : index + 3] if each[0] in "\"'"]
+        if (word, tokens[index + 1]) == ("option", "(") or (
+            word == "import" and names and _unquoted(names[0]) not in files
+        ):
+            index = next_of(";", index)
+        elif word == "[":
+            while index < len(tokens) - 1 and tokens[index] != "]":
+                start, index = index + 1, next_of("],", index + 1)
+                if tokens[start] != "(":
+                    kept.append(text[matches[start].start() : matches[index].start()])
+        if index > first:
+            pieces += [text[copied : matches[first].start()], f"[{','.join(kept)}]" * bool(kept)]
+            copied = matches[index].end()
+        index += 1
+    return "".join(pieces) + text[copied:]
+
+
+def numbered_names(text: str) -> Iterator[str]:
+    """The names of the fields and enum values of a text. It leaves out the names that a map has in
+    only one of its forms, and `default`, whose number can be printed as `inf`."""
+    tokens = [token for token in _TOKEN.findall(text) if token]
+    for before, name, sign, number in zip(tokens, tokens[1:], tokens[2:], tokens[3:], strict=False):
+        is_name = sign == "=" and name.isidentifier() and not before.endswith(".")
+        if is_name and number[0] in "-0123456789" and name not in ("key", "value", "default"):
+            yield name
+
+
+def _unquoted(token: str) -> str:
+    try:
+        return text_encoding.CUnescape(token[1:-1]).decode()
+    except ValueError:
+        raise InvalidSchema(f"the import {token[:200]} is not a valid string") from None
+
+
+def _relaxed_text(text: str) -> str:
+    """Makes the additions of `relax` to all messages and enums of a text."""
+    pieces, copied, before = [], 0, ("", "")
+    missing: list[str | None] = []
+    """For each open block, the option that it still needs."""
+    for match in _TOKEN.finditer(text):
+        if not (token := match["token"]):
+            continue
+        if token == "{":
+            missing.append(_LENIENT_OPTIONS.get(before[0]) if before[1].isidentifier() else None)
+            if missing[-1] and before[0] == "enum":
+                pieces += [text[copied : match.end()], *(f"{x} = 0;" for x in _zeros(before[1]))]
+                copied = match.end()
+        elif missing and (before[1], token) == ("option", missing[-1]):
+            missing[-1] = None
+        elif token == "}" and missing and (option := missing.pop()):
+            pieces += [text[copied : match.start()], f'option {option} = true; reserved "{ADDED}";']
+            copied = match.start()
+        before = (before[1], token)
+    return "".join(pieces) + text[copied:]
+
+
+def _zeros(enum: str) -> list[str]:
+    """There are two added values, because protoc refuses `allow_alias` without an alias."""
+    return [f"{ADDED}{number}_{enum}" for number in (1, 2)]
+
+
+def relax(file: FileDescriptorProto) -> None:
+    """Adds what protoc and a pool need to accept a file that only Confluent's parser accepts."""
+    if file.syntax == "editions":  # Confluent's parser has no editions.
+        return
+    for _, message in messages_in(file):
+        if not message.options.HasField("deprecated_legacy_json_field_conflicts"):
+            message.options.deprecated_legacy_json_field_conflicts = True
+            message.reserved_name.append(ADDED)
+    for _, enum in enums_in(file):
+        numbers = [value.number for value in enum.value]
+        needs_zero = file.syntax == "proto3" and any(numbers[:1])
+        for name in _zeros(enum.name) if needs_zero else ():
+            enum.value.insert(0, EnumValueDescriptorProto(name=name, number=0))
+        if (needs_zero or len(set(numbers)) < len(numbers)) and not enum.options.allow_alias:
+            enum.options.allow_alias = True
+            enum.reserved_name.append(ADDED)
+
+
+def _remove_additions(file: FileDescriptorProto) -> None:
+    for kind, definitions in ("message", messages_in(file)), ("enum", enums_in(file)):
+        each: Any
+        for _, each in definitions:
+            if kind == "enum" and each.value[0].name.startswith(ADDED):
+                del each.value[:2]
+            if ADDED in each.reserved_name:
+                each.reserved_name.remove(ADDED)
+                each.options.ClearField(_LENIENT_OPTIONS[kind])
+                if not each.options.ByteSize():
+                    each.ClearField("options")
+
+
+def compiled(
+    source: Source | FileDescriptorProto, imported: Iterable[FileDescriptorProto]
+) -> FileDescriptorProto:
+    """The checked descriptor, in which all names of types are full. Raises InvalidSchema."""
+    given = FileDescriptorSet(file=imported)
+    for file in given.file:
+        file.name = _PREFIX + file.name
+    if not isinstance(source, Source):
+        given.file.append(source)
+        given.file[-1].name = _NAME
+    for file in given.file:
+        relax(file)
+        for names in import_lists(file):
+            names[:] = [_PREFIX + name for name in names]
+    text = source.for_protoc if isinstance(source, Source) else ""
+    try:
+        output = _output(given.SerializeToString(), text.encode(errors="replace"))
+    except Unlinked as error:
+        # Only the message of protoc tells which rule the file breaks.
+        if (
+            not _TOO_STRICT.search(str(error))
+            or next(filter(None, _TOKEN.findall(text)), "") == "edition"
+        ):
+            raise
+        output = _output(given.SerializeToString(), _relaxed_text(text).encode(errors="replace"))
+    file = FileDescriptorSet.FromString(output).file[0]
+    _remove_additions(file)
+    for names in import_lists(file):
+        names[:] = [name.removeprefix(_PREFIX) for name in names]
+    if isinstance(source, Source) and source.map_entries:
+        entries = [each for _, each in messages_in(file) if _MAP_ENTRY in each.reserved_name]
+        numbers = [[field.number for field in entry.field] for entry in entries]
+        if numbers != [[1, 2]] * source.map_entries:
+            raise InvalidSchema("only a message with the fields 1 and 2 can be a map_entry")
+        for entry in entries:
+            entry.reserved_name.remove(_MAP_ENTRY)
+            entry.options.map_entry = True
+    return file
+
+
+def _output(descriptors: bytes, text: bytes) -> bytes:
+    key = hashlib.sha256(descriptors).digest() + hashlib.sha256(text).digest()
+    output = _outputs.get(key) or _new_output(descriptors, text)
+    _outputs.put(key, output, max(len(output), _OUTPUT_BYTES_MIN))
+    if isinstance(output, str):
+        raise Unlinked(output)
+    return output
+
+
+def _new_output(descriptors: bytes, text: bytes) -> bytes | str:
+    with tempfile.TemporaryDirectory(prefix="kcluster-protoc-") as name:
+        directory = Path(name)
+        (directory / "in").write_bytes(descriptors)
+        if text:
+            (directory / _NAME).write_bytes(text)
+        try:
+            _run_protoc(directory)
+        except Unlinked as error:
+            return str(error)
+        return (directory / "out").read_bytes()
+
+
+def _run_protoc(directory: Path) -> None:
+    """Stop protoc at its first error, because it needs long to report a text full of them. protoc
+    has no error codes, so only its message tells the kind of an error."""
+    arguments = ["-I.", "--descriptor_set_in=in", "-oout", "--retain_options", _NAME]
+    with subprocess.Popen(
+        interpreter.command(f"{grpc_tools.__name__}.protoc", *arguments),
+        cwd=directory,
+        env=interpreter.environment(),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        encoding="utf-8",
+        errors="replace",
+    ) as process:
+        assert process.stderr is not None
+        timer = threading.Timer(SECONDS_MAX, process.kill)
+        timer.start()
+        try:
+            error = next((line for line in process.stderr if not _WARNING.match(line)), "")
+            if error.startswith("Traceback"):
+                raise KclusterError(f"protoc cannot start: {list(process.stderr)[-1].strip()}")
+            if not error and process.wait() == 0:
+                return
+            is_late = timer.finished.is_set()
+        finally:
+            timer.cancel()
+            process.kill()
+    if is_late:
+        raise InvalidSchema(f"protoc needs more than {SECONDS_MAX} s for the schema")
+    if not error or re.match(r"F\d{4} ", error):
+        raise InvalidSchema("protoc crashed on the schema, as it does on very deep options")
+    error = re.sub(rf"^{_NAME}: ?|^E\d{{4}} .*?\] |{_PREFIX}", "", error)
+    error = re.sub(r"^(\d+):(\d+):", r"line \1, column \2:", error)[:400].strip()
+    raise InvalidSchema(error) if _SYNTAX_ERROR.match(error) else Unlinked(error)
+
+
+def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:
+    """The ordinary imports, and those with `import option` of edition 2024."""
+    return [file.dependency, file.option_dependency]
+
+
+def messages_in(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProto]]:
+    """All message types, the outer ones first, each with its full name, such as `.shop.Order`."""
+    found = [(f"{scope_of(file)}.{message.name}", message) for message in file.message_type]
+    for name, message in found:
+        yield name, message
+        found += [(f"{name}.{nested.name}", nested) for nested in message.nested_type]
+
+
+def enums_in(file: FileDescriptorProto) -> Iterator[tuple[str, EnumDescriptorProto]]:
+    """All enum types, each with its full name."""
+    yield from ((f"{scope_of(file)}.{enum.name}", enum) for enum in file.enum_type)
+    for scope, message in messages_in(file):
+        yield from ((f"{scope}.{enum.name}", enum) for enum in message.enum_type)
+
+
+def scope_of(file: FileDescriptorProto) -> str:
+    """What the full names of the types of a file begin with."""
+    return f".{file.package}" if file.package else ""

@@ -1,0 +1,337 @@
+"""A Protobuf schema: one file, given as `.proto` text or as a FileDescriptorProto in base64.
+
+Both forms become a descriptor, from which the canonical text is printed. That text is compiled
+again, so a schema that is accepted can always be read back from its text.
+
+A text that protoc refuses for another reason than its syntax has a flaw, and stays as it is.
+"""
+
+from __future__ import annotations
+
+import base64
+import functools
+import graphlib
+import importlib
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import google.type
+from google.protobuf.descriptor import Descriptor
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import DecodeError, Message
+from google.protobuf.message_factory import GetMessageClass
+
+from kcluster.registry.formats.protobuf_compatibility import Types, incompatibilities
+from kcluster.registry.formats.protobuf_compiler import (
+    META,
+    Source,
+    Unlinked,
+    compiled,
+    import_lists,
+    numbered_names,
+    scope_of,
+    without_custom_options,
+)
+from kcluster.registry.formats.protobuf_text import Printer
+from kcluster.registry.formats.protobuf_values import fill, pool_of, value_of
+from kcluster.registry.formats.schema import (
+    DEPTH_MAX,
+    TEXT_BYTES_MAX,
+    InvalidSchema,
+    InvalidValue,
+    Schema,
+    SchemaField,
+    SchemaType,
+)
+from kcluster.wire import varint
+
+_GOOGLE_PACKAGES: Final = {
+    "google.protobuf": "any api descriptor duration empty field_mask source_context struct "
+    "timestamp type wrappers",
+    google.type.__name__: "calendar_period color date datetime dayofweek decimal expr fraction "
+    "interval latlng localized_text money month phone_number postal_address quaternion timeofday",
+}
+_GOOGLE_MODULES: Final = {
+    f"{package.replace('.', '/')}/{name}.proto": f"{package}.{name}_pb2"
+    for package, names in _GOOGLE_PACKAGES.items()
+    for name in names.split()
+}
+# The names and numbers are those of confluent-kafka-python's `schema_registry.confluent`.
+_CONFLUENT_TEXTS: Final = {
+    META: """package confluent; import "google/protobuf/descriptor.proto";
+        message Meta {
+          string doc = 1; map<string, string> params = 2;
+          repeated string tags = 3; repeated Rule rules = 4;
+        }
+        message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
+        extend google.protobuf.FileOptions { Meta file_meta = 1088; }
+        extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+        extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
+        extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }""",
+    "confluent/type/decimal.proto": """package confluent.type;
+        message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }""",
+    "confluent/type/variant.proto": """package confluent.type;
+        message Variant { bytes metadata = 1; bytes value = 2; }""",
+    "confluent/types/decimal.proto": 'import public "confluent/type/decimal.proto";',
+}
+_BUILT_IN: Final = frozenset({*_GOOGLE_MODULES, *_CONFLUENT_TEXTS})
+"""The files that a schema can import without a reference."""
+_OWN_FILE: Final = "kcluster-schema"
+
+
+class ProtobufSchema(Schema):
+    type = SchemaType.PROTOBUF
+
+    _file: FileDescriptorProto
+    _is_compiled = True
+
+    def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
+        self._references: dict[str, FileDescriptorProto] = {}
+        """The files of all references, direct or not."""
+        direct = {}
+        for name, schema in references.items():
+            if not isinstance(schema, ProtobufSchema):
+                raise InvalidSchema(f"the reference {name!r} has the type {schema.type}")
+            self._references |= schema._references
+            direct[name] = schema._file
+        self._references |= direct
+        source = _read(text)
+        try:
+            self._compile(source, text)
+        except Unlinked as error:
+            if not isinstance(source, Source):
+                raise
+            self.text, self.flaw = text, str(error)
+            self._compile_despite_flaw()
+
+    def _compile_despite_flaw(self) -> None:
+        """Most such schemas only lack the files that define their custom options."""
+        text = self.text.removeprefix("\ufeff")
+        source = Source(without_custom_options(text, _BUILT_IN | self._references.keys()))
+        try:
+            self._imported = self._files_for(_imports(source))
+            self._file = compiled(source, self._imported)
+            self._new_pool()  # It has checks of its own, which must not first fail for a value.
+        except Unlinked:
+            self._imported, self._file, self._is_compiled = [], FileDescriptorProto(), False
+
+    def _compile(self, source: Source | FileDescriptorProto, text: str) -> None:
+        self._imported = self._files_for(_imports(source))
+        try:
+            self._file = compiled(source, self._imported)
+            self.text = self._printed(
+                keep_map_entries=isinstance(source, Source) and source.map_entries > 0
+            )
+        except DecodeError:
+            raise InvalidSchema("an option of the schema is damaged or nested too deeply") from None
+        if (size := len(self.text.encode())) > TEXT_BYTES_MAX:
+            raise InvalidSchema(
+                f"the schema has {size:,} bytes when it is printed; the limit is {TEXT_BYTES_MAX:,}"
+            )
+        if self.text != text:
+            self._file = compiled(Source(self.text), self._imported)
+
+    @classmethod
+    def names_in(cls, text: str) -> list[str]:
+        return [name for name in dict.fromkeys(_imports(_read(text))) if name not in _BUILT_IN]
+
+    def _files_for(self, imports: list[str]) -> list[FileDescriptorProto]:
+        """These files and all that they import, each after its own imports."""
+        files: dict[str, FileDescriptorProto] = {}
+        while imports:
+            if (name := imports.pop()) in files:
+                continue
+            # Some serializers register their own release of google/protobuf. All must use one.
+            if name in _BUILT_IN and (
+                name not in self._references or name.startswith("google/protobuf/")
+            ):
+                found = _built_in(name)
+            elif name in self._references:
+                found = self._references[name]
+            else:
+                raise Unlinked(f"the import {name[:200]!r} has no reference of that name")
+            files[name] = _named(found, name)
+            imports += _imports(found)
+        order = graphlib.TopologicalSorter({name: _imports(file) for name, file in files.items()})
+        try:
+            return [files[name] for name in order.static_order()]
+        except graphlib.CycleError as error:
+            raise InvalidSchema(f"the imports form a circle: {', '.join(error.args[1])}") from None
+
+    def _new_pool(self) -> DescriptorPool:
+        files = [_named(file, file.name) for file in self._imported]
+        return pool_of([*files, _named(self._file, _OWN_FILE)])
+
+    @functools.cached_property
+    def _pool(self) -> DescriptorPool:
+        """Only values need a pool for long, so a registry keeps none."""
+        return self._new_pool()
+
+    def _printed(self, **how: bool) -> str:
+        return Printer(self._file, self._imported, self._new_pool(), **how).text()
+
+    def normalized(self) -> str:
+        if self.flaw:
+            return self.text
+        return self._printed(normalize=True) or self.text  # empty for a proto2 file without content
+
+    def identity(self) -> str:
+        if self.flaw:
+            return self.text
+        has_entries = Source(self.text).map_entries > 0
+        return self._printed(types_last=True, keep_map_entries=has_entries)
+
+    @classmethod
+    def outline(cls, text: str) -> str:
+        """The sorted names of the fields and enum values, which are found without protoc. Texts
+        with different outlines are different schemas. A descriptor in base64 has an empty one."""
+        return " ".join(sorted(numbered_names(text)))
+
+    def type_names(self) -> list[str]:
+        return [f"{scope_of(self._file)}.{each.name}"[1:] for each in self._file.message_type]
+
+    def serialized(self) -> str:
+        if not self._is_compiled:
+            raise InvalidSchema(self.flaw)
+        # Confluent's registry gives every file this name.
+        return base64.b64encode(_named(self._file, "default").SerializeToString()).decode()
+
+    def cannot_read(self, writer: Schema) -> list[str]:
+        assert isinstance(writer, ProtobufSchema)
+        if broken := [each for each in (self, writer) if not each._is_compiled]:
+            return [f"an invalid schema cannot be compared: {broken[0].flaw}"]
+        ours, theirs = Types(self._file, self._imported), Types(writer._file, writer._imported)
+        return list(incompatibilities(ours, theirs))
+
+    def decode(self, data: bytes) -> object:
+        path, start = _read_path(data)
+        message = self._new_message(path)
+        try:
+            message.ParseFromString(data[start:])
+            return value_of(message, self._pool)
+        except Exception as error:  # the library raises many kinds for a wrong value
+            raise InvalidValue(f"the data is no {message.DESCRIPTOR.full_name}: {error}") from None
+
+    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        path = self._path_of(message) if message else _read_path(like)[0] if like else [0]
+        filled = self._new_message(path)
+        name = filled.DESCRIPTOR.full_name
+        if not isinstance(value, dict) and not name.startswith("google.protobuf."):
+            raise InvalidValue(f"a value of {name} has to be a JSON object")
+        try:
+            fill(filled, value, self._pool)
+            return _path_bytes(path) + filled.SerializeToString(deterministic=True)
+        except Exception as error:  # the library raises many kinds for a wrong value
+            raise InvalidValue(f"the value is no {name}: {' '.join(str(error).split())}") from None
+
+    def fields(self) -> Iterator[SchemaField]:
+        """The fields of the outermost message types, except those that are part of another one."""
+        types = list(self._pool.FindFileByName(_OWN_FILE).message_types_by_name.values())
+        parts = {x.message_type for each in types for x in each.fields if x.message_type != each}
+        roots = [each for each in types if each not in parts] or types
+        for root in roots:
+            yield from _fields(root, root.name if len(roots) > 1 else "")
+
+    def _new_message(self, path: list[int]) -> Message:
+        if not self._is_compiled:
+            raise InvalidValue(f"the schema is invalid: {self.flaw}")
+        name, choices = scope_of(self._file), self._file.message_type
+        for index in path:
+            if index >= len(choices):
+                raise InvalidValue(f"the schema has no message type at the position {path}")
+            name, choices = f"{name}.{choices[index].name}", choices[index].nested_type
+        return GetMessageClass(self._pool.FindMessageTypeByName(name[1:]))()
+
+    def _path_of(self, message: str) -> list[int]:
+        """The name can be with or without the package."""
+        for name in (message.lstrip(".").removeprefix(f"{self._file.package}."), message):
+            path, choices = [], self._file.message_type
+            for part in name.split("."):
+                names = [choice.name for choice in choices]
+                if part not in names:
+                    break
+                path.append(names.index(part))
+                choices = choices[path[-1]].nested_type
+            else:
+                return path
+        known = ", ".join(each.name for each in self._file.message_type[:20]) or "none"
+        raise InvalidValue(f"the schema has no message type {message!r}; it has {known}")
+
+
+def _fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField]:
+    """`owner` tells the numbers of this message type from those of the others beside it."""
+    if message is None or message.full_name.startswith("google.protobuf."):
+        return  # These types have their own forms in JSON, such as the text of a Timestamp.
+    if message.GetOptions().map_entry:
+        values = message.fields_by_name["value"].message_type
+        yield SchemaField("*", functools.partial(_fields, values))
+        return
+    for each in message.fields:
+        inside = functools.partial(_fields, each.message_type)
+        yield SchemaField(each.name, inside, frozenset({f"{owner} {each.number}"}))
+
+
+def _read(text: str) -> Source | FileDescriptorProto:
+    text = text.removeprefix("\ufeff")
+    if not text.strip():
+        raise InvalidSchema("the schema is empty")
+    try:
+        data = base64.b64decode("".join(text.strip().splitlines()), validate=True)
+    except ValueError:
+        return Source(text)
+    try:
+        file = FileDescriptorProto.FromString(data)
+    except DecodeError:
+        raise InvalidSchema(
+            "the schema is neither `.proto` text nor a FileDescriptorProto in base64 "
+            f"that is nested at most {DEPTH_MAX} levels deep"
+        ) from None
+    if not all(isinstance(name, str) for name in _imports(file)):
+        raise InvalidSchema("the name of an import is not UTF-8")
+    return file
+
+
+def _imports(source: Source | FileDescriptorProto) -> list[str]:
+    if isinstance(source, Source):
+        return list(source.imports)
+    return [name for names in import_lists(source) for name in names]
+
+
+def _named(file: FileDescriptorProto, name: str) -> FileDescriptorProto:
+    copy = FileDescriptorProto()
+    copy.CopyFrom(file)
+    copy.name = name
+    return copy
+
+
+@functools.cache
+def _built_in(name: str) -> FileDescriptorProto:
+    if name in _CONFLUENT_TEXTS:
+        source = Source(f'syntax = "proto3"; {_CONFLUENT_TEXTS[name]}')
+        return compiled(source, [_built_in(each) for each in source.imports])
+    module = importlib.import_module(_GOOGLE_MODULES[name])
+    return FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)
+
+
+def _read_path(data: bytes) -> tuple[list[int], int]:
+    """The position of the message type, and where the message begins. The data begins with a count
+    and that many indexes, all as zigzag varints. The count 0 stands for the first type."""
+    numbers: list[int] = []
+    number = shift = 0
+    for position, byte in enumerate(data[: 5 * DEPTH_MAX]):
+        number |= (byte & 0x7F) << shift
+        shift += 7
+        if byte < 0x80:
+            if number & 1:
+                break
+            numbers.append(number >> 1)
+            number = shift = 0
+            if len(numbers) > numbers[0]:
+                return numbers[1:] or [0], position + 1
+    raise InvalidValue("the data does not begin with the position of a message type")
+
+
+def _path_bytes(path: list[int]) -> bytes:
+    return b"".join(map(varint.signed, [0] if path == [0] else [len(path), *path]))

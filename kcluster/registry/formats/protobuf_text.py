@@ -1,0 +1,386 @@
+"""Prints a descriptor as `.proto` text, in the layout of Confluent's registry.
+
+A descriptor has no comments, and does not tell how the name of a type was written. The text has the
+shortest usual name, and the normalized text has the full name, as in Confluent's registry.
+
+A record names its message type by position. So the text keeps the order of message types, also of
+those that protoc generates for maps and groups.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from google.protobuf import descriptor_pb2 as pb
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+
+from kcluster.registry.formats.protobuf_compiler import messages_in, scope_of
+from kcluster.registry.formats.schema import InvalidSchema
+
+Field = pb.FieldDescriptorProto
+
+_FIELD_NUMBER_MAX: Final = (1 << 29) - 1
+_INT32_MAX: Final = (1 << 31) - 1
+_ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), 127)} | str.maketrans(
+    {"\n": r"\n", "\r": r"\r", "\t": r"\t", '"': r"\"", "\\": r"\\"}
+)
+_KEYWORDS: Final = frozenset({
+    *(name.removeprefix("TYPE_").lower() for name in Field.Type.keys()),  # noqa: SIM118 - no dict
+    "export", "extend", "extensions", "local", "map", "oneof", "option", "optional", "repeated",
+    "required", "reserved", "stream",
+})  # fmt: skip
+"""The name of a type cannot begin with one of these words."""
+
+
+def type_of(field: Field) -> str:
+    """The name of a scalar type, or the full name of another one, which begins with a dot."""
+    return field.type_name or Field.Type.Name(field.type).removeprefix("TYPE_").lower()
+
+
+def label_of(field: Field, file: pb.FileDescriptorProto) -> str:
+    """The label that a field has in the text, if it has one."""
+    if field.label == Field.LABEL_REPEATED:
+        return "repeated"
+    if field.proto3_optional:
+        return "optional"
+    if file.syntax in ("proto3", "editions") or field.HasField("oneof_index"):
+        return ""
+    return "required" if field.label == Field.LABEL_REQUIRED else "optional"
+
+
+def oneof_of(field: Field, message: pb.DescriptorProto) -> str:
+    """The name of the `oneof` in which the text has a field, if there is one."""
+    if field.HasField("oneof_index") and not field.proto3_optional:
+        return message.oneof_decl[field.oneof_index].name
+    return ""
+
+
+class Printer:
+    def __init__(
+        self,
+        file: pb.FileDescriptorProto,
+        imported: Iterable[pb.FileDescriptorProto],
+        pool: DescriptorPool,
+        *,
+        normalize: bool = False,
+        keep_map_entries: bool = False,
+        types_last: bool = False,
+    ) -> None:
+        """`pool` has these files, and with them the definitions of custom options.
+
+        With `keep_map_entries`, the entry of a map stays a message where the position of another
+        message depends on it, because Java counts only the messages that the text shows.
+
+        With `types_last`, groups follow the other fields, and nested types follow all fields, as in
+        Confluent's `ProtobufSchemaUtils.toString`. That text is only for comparisons."""
+        self._file, self._pool = file, pool
+        self._normalize, self._keep_map_entries = normalize, keep_map_entries
+        self._types_last = types_last
+        self._messages = dict(messages_in(file))
+        self._symbols = {name for each in (file, *imported) for name in _symbols(each)}
+        self._generated: dict[str, Field] = {}
+        """The messages that the text has as a map or a group, each with that field."""
+        self._find_generated(scope_of(file), file.extension, file.message_type)
+        for name, message in self._messages.items():
+            self._find_generated(name, [*message.field, *message.extension], message.nested_type)
+
+    def _find_generated(
+        self, scope: str, fields: Iterable[Field], nested: Sequence[pb.DescriptorProto]
+    ) -> None:
+        is_entry = [message.options.map_entry for message in nested]
+        keeps_entries = self._keep_map_entries and is_entry != sorted(is_entry)
+        entries = {f"{scope}.{each.name}" for each in nested if each.options.map_entry}
+        for field in fields:
+            is_group = field.type == Field.TYPE_GROUP and self._file.syntax != "editions"
+            is_map = field.type_name in entries and field.label == Field.LABEL_REPEATED
+            if is_group and field.type_name.rpartition(".")[0] != scope:
+                raise InvalidSchema(f"the type of the group {field.name} is not defined beside it")
+            if is_group or (is_map and not keeps_entries):
+                self._generated[field.type_name] = field
+
+    def text(self) -> str:
+        file, scope = self._file, scope_of(self._file)
+        head = ""
+        if file.syntax == "editions":
+            head = f'edition = "{pb.Edition.Name(file.edition).removeprefix("EDITION_")}";\n'
+        elif file.syntax == "proto3" or not self._normalize:
+            head = f'syntax = "{file.syntax or "proto2"}";\n'
+        if file.package:
+            head += f"package {file.package};\n"
+        public = [file.dependency[index] for index in file.public_dependency]
+        weak = [file.dependency[index] for index in file.weak_dependency]
+        plain = [name for name in file.dependency if name not in public and name not in weak]
+        kinds = {"": plain, "public ": public, "weak ": weak, "option ": file.option_dependency}
+        imports = [
+            f"import {kind}{_quoted(name)};\n"
+            for kind, names in kinds.items()
+            for name in (sorted(names) if self._normalize else names)
+        ]
+        return head + _sections(
+            imports,
+            self._statements(file.options, scope),
+            self._types(file.message_type, file.enum_type, scope),
+            self._extends(file.extension, scope),
+            [self._service(service, scope) for service in file.service],
+        )
+
+    def _types(
+        self,
+        messages: Iterable[pb.DescriptorProto],
+        enums: Iterable[pb.EnumDescriptorProto],
+        scope: str,
+    ) -> list[str]:
+        blocks = []
+        for message in messages:
+            name, head = f"{scope}.{message.name}", f"{_visibility(message)}message {message.name}"
+            if name not in self._generated:
+                blocks.append(_block(head, self._body(name)))
+            elif (field := self._generated[name]).extendee:
+                blocks.append(self._extend(field.extendee, [field], scope))
+        return blocks + [self._enum(each, scope) for each in enums]
+
+    def _body(self, scope: str) -> str:
+        message, outer = self._messages[scope], scope.rpartition(".")[0]
+        nested = deque(message.nested_type)
+        fields: list[str] = []
+        oneofs: dict[str, list[str]] = {}
+        for field in self._ordered(message.field):
+            oneof = oneof_of(field, message)
+            while field.type_name in self._generated and nested and not self._types_last:
+                earlier = self._types([nested.popleft()], [], scope)
+                if not earlier:
+                    break
+                fields += earlier
+            (oneofs.setdefault(oneof, []) if oneof else fields).append(self._field(field, scope))
+        options = {each.name: self._statements(each.options, scope) for each in message.oneof_decl}
+        last = _INT32_MAX - 1 if message.options.message_set_wire_format else _FIELD_NUMBER_MAX
+        ranges = list(message.extension_range)
+        if self._normalize:
+            ranges.sort(key=lambda each: each.start)
+        reserved = [(each.start, each.end - 1) for each in message.reserved_range]
+        return _sections(
+            self._reserved(reserved, message.reserved_name, last),
+            self._statements(message.options, outer),
+            fields,
+            [
+                _block(f"oneof {name}", _sections(options[name], members))
+                for name, members in oneofs.items()
+            ],
+            [
+                f"extensions {_range(each.start, each.end - 1, last)}"
+                f"{_bracketed(self._options(each.options, outer))};\n"
+                for each in ranges
+            ],
+            self._extends(message.extension, scope),
+            self._types(nested, message.enum_type, scope),
+        )
+
+    def _field(self, field: Field, scope: str) -> str:
+        options = self._options(field.options, scope)
+        if field.HasField("default_value"):
+            default = field.default_value
+            if field.type == Field.TYPE_STRING:
+                default = _quoted(default)
+            elif field.type == Field.TYPE_BYTES:  # a descriptor has these with escapes
+                default = f'"{default}"'
+            else:
+                default = _unsigned_exponent(default)
+            options.append(f"default = {default}")
+        if field.json_name != re.sub(r"_+(.?)", lambda match: match[1].upper(), field.name):
+            options.append(f"json_name = {_quoted(field.json_name)}")
+        label = f"{label_of(field, self._file)} ".lstrip()
+        number = f"= {field.number}{_bracketed(options)}"
+        if field.type_name not in self._generated:
+            return f"{label}{self._name(type_of(field), scope)} {field.name} {number};\n"
+        generated = self._messages[field.type_name]
+        if field.type == Field.TYPE_GROUP:
+            return _block(f"{label}group {generated.name} {number}", self._body(field.type_name))
+        key, value = (self._name(type_of(each), scope) for each in generated.field)
+        return f"map<{key}, {value}> {field.name} {number};\n"
+
+    def _enum(self, enum: pb.EnumDescriptorProto, scope: str) -> str:
+        values = list(enum.value)
+        if self._normalize:  # The first value stays first, because it is the default.
+            values.sort(key=lambda v: (v.number != enum.value[0].number, v.number, v.name))
+        reserved = [(each.start, each.end) for each in enum.reserved_range]
+        lines = self._reserved(reserved, enum.reserved_name, _INT32_MAX)
+        lines += self._statements(enum.options, scope)
+        lines += [
+            f"{value.name} = {value.number}{_bracketed(self._options(value.options, scope))};\n"
+            for value in values
+        ]
+        return _block(f"{_visibility(enum)}enum {enum.name}", _sections(lines))
+
+    def _extends(self, fields: Iterable[Field], scope: str) -> list[str]:
+        blocks: dict[str, list[Field]] = {}
+        for field in self._ordered(fields):
+            if field.type_name not in self._generated:  # a group stands among the message types
+                blocks.setdefault(field.extendee, []).append(field)
+        return [self._extend(name, members, scope) for name, members in blocks.items()]
+
+    def _extend(self, name: str, fields: list[Field], scope: str) -> str:
+        lines = [self._field(field, scope) for field in fields]
+        return _block(f"extend {self._name(name, scope)}", _sections(lines))
+
+    def _service(self, service: pb.ServiceDescriptorProto, outer: str) -> str:
+        scope = f"{outer}.{service.name}"
+        methods = []
+        for method in service.method:
+            request = "stream " * method.client_streaming + self._name(method.input_type, scope)
+            response = "stream " * method.server_streaming + self._name(method.output_type, scope)
+            line = f"rpc {method.name} ({request}) returns ({response})"
+            if options := self._statements(method.options, scope):
+                line = _block(line, _sections(options)).rstrip()
+            methods.append(f"{line};\n")
+        options = self._statements(service.options, outer)
+        return _block(f"service {service.name}", _sections(options, methods))
+
+    def _reserved(
+        self, ranges: Iterable[tuple[int, int]], names: Iterable[str], last: int
+    ) -> list[str]:
+        if self._normalize:
+            ranges, names = sorted(ranges), sorted(names)
+        if self._file.syntax != "editions":
+            names = map(_quoted, names)
+        return [f"reserved {each};\n" for each in (*(_range(*r, last) for r in ranges), *names)]
+
+    def _ordered(self, fields: Iterable[Field]) -> Iterable[Field]:
+        if self._types_last:
+            fields = sorted(fields, key=lambda field: field.type == Field.TYPE_GROUP)
+        return sorted(fields, key=lambda field: field.number) if self._normalize else fields
+
+    def _name(self, full: str, scope: str) -> str:
+        if self._normalize or not full.startswith("."):
+            return full
+        return self._short_name(full, scope)
+
+    def _short_name(self, full: str, scope: str) -> str:
+        """A name without the enclosing messages and the own package, unless protoc, which searches
+        from `scope` outwards for the first part of a name, would then find something else."""
+        hiding: list[str] = []
+        while True:
+            if full.startswith(f"{scope}.") and (
+                not scope or scope in self._messages or scope == scope_of(self._file)
+            ):
+                name = full[len(scope) + 1 :]
+                first = name.partition(".")[0]
+                if first not in _KEYWORDS and all(
+                    f"{inner}.{first}" not in self._symbols for inner in hiding
+                ):
+                    return name
+            if not scope:
+                return full
+            hiding.append(scope)
+            scope = scope.rpartition(".")[0]
+
+    def _statements(self, options: Message, scope: str) -> list[str]:
+        return [f"option {option};\n" for option in self._options(options, scope)]
+
+    def _options(self, options: Message, scope: str) -> list[str]:
+        if not (data := options.SerializeToString()):
+            return []
+        try:
+            kind = self._pool.FindMessageTypeByName(options.DESCRIPTOR.full_name)
+            options = GetMessageClass(kind).FromString(data)
+        except KeyError:
+            pass  # No file imports descriptor.proto, so there are no custom options.
+        found = []
+        for field, value in options.ListFields():
+            name = field.name
+            if field.is_extension:
+                name = f"({self._short_name(f'.{field.full_name}', scope)})"
+            values = value if field.is_repeated else [value]
+            found += [(name, _literal(field, each)) for each in values]
+        if self._normalize:
+            found.sort(key=lambda option: option[0].lstrip("("))
+        return [f"{name} = {value}" for name, value in found]
+
+
+def _symbols(file: pb.FileDescriptorProto) -> Iterable[str]:
+    """The full names of all that a file defines, and of its packages."""
+    package = scope_of(file)
+    yield from (package[: dot.start()] for dot in re.finditer(r"\.|$", package))
+    scopes: list[tuple[str, Any]] = [(package, file), *messages_in(file)]
+    scopes += [(f"{package}.{service.name}", service) for service in file.service]
+    for scope, parent in scopes:
+        yield scope
+        for kind in ("field", "extension", "oneof_decl", "enum_type", "method"):
+            for member in getattr(parent, kind, ()):
+                yield f"{scope}.{member.name}"
+                yield from (f"{scope}.{value.name}" for value in getattr(member, "value", ()))
+
+
+def _literal(field: FieldDescriptor, value: Any) -> str:
+    """One value of an option, or of a field within an option."""
+    if isinstance(value, Message):
+        members = [_member(*each) for each in value.ListFields()]
+        return _listed("{", members, "}")
+    if field.enum_type and value in field.enum_type.values_by_number:
+        return str(field.enum_type.values_by_number[value].name)
+    if isinstance(value, str | bytes):
+        return _quoted(value)
+    return _unsigned_exponent(str(value).lower())
+
+
+def _unsigned_exponent(number: str) -> str:
+    """Wire, the parser of Java's clients, refuses `1e+20`."""
+    return number.replace("e+", "e")
+
+
+def _member(field: FieldDescriptor, value: Any) -> str:
+    name = f"[{field.full_name}]" if field.is_extension else field.name
+    if not field.is_repeated:
+        return f"{name}: {_literal(field, value)}"
+    if field.message_type and field.message_type.GetOptions().map_entry:
+        keys, values = field.message_type.fields
+        pairs = [[_member(keys, key), _member(values, value[key])] for key in sorted(value)]
+        items = [_listed("{", pair, "}") for pair in pairs]
+    else:
+        items = [_literal(field, each) for each in value]
+    return f"{name}: {_listed('[', items, ']')}"
+
+
+def _quoted(value: str | bytes) -> str:
+    if isinstance(value, str):
+        return f'"{value.translate(_ESCAPES)}"'
+    escaped = (_ESCAPES.get(byte, chr(byte)) if byte < 128 else f"\\{byte:03o}" for byte in value)
+    return f'"{"".join(escaped)}"'
+
+
+def _visibility(definition: pb.DescriptorProto | pb.EnumDescriptorProto) -> str:
+    return {pb.VISIBILITY_LOCAL: "local ", pb.VISIBILITY_EXPORT: "export "}.get(
+        definition.visibility, ""
+    )
+
+
+def _range(first: int, last: int, highest: int) -> str:
+    return str(first) if first == last else f"{first} to {'max' if last == highest else last}"
+
+
+def _bracketed(options: list[str]) -> str:
+    if len(options) > 1:
+        return " " + _listed("[", options, "]")
+    return f" [{options[0]}]" if options else ""
+
+
+def _listed(opening: str, items: list[str], closing: str) -> str:
+    lines = "\n" + ",\n".join(items) + "\n" if items else ""
+    return opening + _indented(lines) + closing
+
+
+def _sections(*sections: list[str]) -> str:
+    return "".join("\n" + "".join(lines) for lines in sections if lines)
+
+
+def _block(head: str, body: str) -> str:
+    return f"{head} {{{_indented(body)}}}\n"
+
+
+def _indented(text: str) -> str:
+    return re.sub(r"\n(?=[^\n])", "\n  ", text)

@@ -1,0 +1,147 @@
+"""Converts between messages and Protobuf's JSON form, with three changes to Google's converter.
+
+An `Any` of an unknown type keeps its bytes, no integer passes through a float, and an enum that
+does not begin with 0 behaves as in Java. The converter has no public hooks, so the classes here
+extend its private ones.
+"""
+
+# ruff: noqa: N802 - the methods have the names of those that they override
+
+from __future__ import annotations
+
+import base64
+import contextlib
+from collections import Counter
+from collections.abc import Sequence
+from decimal import Decimal, InvalidOperation
+from typing import Any, Final
+
+from google.protobuf import json_format
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import Message
+
+from kcluster.registry.formats.protobuf_compiler import ADDED, enums_in, messages_in, relax
+from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema
+
+_BYTES: Final = "@bytes"
+"""The key for the content of an `Any` of an unknown type, in base64. No field has such a name."""
+_INTEGERS: Final = frozenset({
+    FieldDescriptor.CPPTYPE_INT32, FieldDescriptor.CPPTYPE_INT64,
+    FieldDescriptor.CPPTYPE_UINT32, FieldDescriptor.CPPTYPE_UINT64,
+})  # fmt: skip
+
+
+def pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
+    """Changes the files, each of which has to follow its imports. Raises InvalidSchema."""
+    pool = DescriptorPool()
+    without_zero = set()
+    for file in files:
+        if file.syntax == "proto3":
+            without_zero |= {name for name, enum in enums_in(file) if enum.value[0].number}
+        relax(file)
+        for _, message in messages_in(file):
+            names = Counter(name for each in message.field for name in {each.name, each.json_name})
+            for field in message.field:
+                if names[field.json_name] > 1:  # The key `floor2` must not mean `floor_2`.
+                    field.json_name = field.name
+                is_single = field.label != field.LABEL_REPEATED and not message.options.map_entry
+                if (
+                    is_single
+                    and field.type_name in without_zero
+                    and not field.HasField("oneof_index")
+                ):
+                    # In a oneof of its own, a field that is 0 differs from one that is absent.
+                    field.oneof_index, field.proto3_optional = len(message.oneof_decl), True
+                    message.oneof_decl.add(name=f"{ADDED}{field.name}")
+        try:
+            pool.AddSerializedFile(file.SerializeToString())
+        except TypeError as error:
+            raise InvalidSchema(str(error)) from None
+    return pool
+
+
+def value_of(message: Message, pool: DescriptorPool) -> object:
+    printer = _Printer(
+        preserving_proto_field_name=True,
+        always_print_fields_with_no_presence=True,
+        descriptor_pool=pool,
+    )
+    return printer._MessageToJsonObject(message)
+
+
+def fill(message: Message, value: object, pool: DescriptorPool) -> None:
+    _Parser(False, pool, DEPTH_MAX).ConvertMessage(value, message, "")
+
+
+class _Printer(json_format._Printer):  # type: ignore[name-defined,misc]
+    def _AnyMessageToJsonObject(self, message: Any) -> Any:
+        try:
+            self.descriptor_pool.FindMessageTypeByName(message.type_url.rpartition("/")[2])
+        except KeyError:
+            if message.ListFields():
+                return {"@type": message.type_url, _BYTES: base64.b64encode(message.value).decode()}
+        return super()._AnyMessageToJsonObject(message)
+
+    def _RegularMessageToJsonObject(self, message: Any, js: dict[str, object]) -> Any:
+        super()._RegularMessageToJsonObject(message, js)
+        for oneof in message.DESCRIPTOR.oneofs:
+            if oneof.name.startswith(ADDED):  # Java's default is the first value, of any number.
+                field = oneof.fields[0]
+                js.setdefault(field.name, _own_values(field)[0].name)
+        return js
+
+    def _FieldToJsonObject(self, field: Any, value: Any) -> Any:
+        if field.enum_type and field.enum_type.values[0].name.startswith(ADDED):
+            return next((each.name for each in _own_values(field) if each.number == value), value)
+        return super()._FieldToJsonObject(field, value)
+
+
+class _Parser(json_format._Parser):  # type: ignore[name-defined,misc]
+    def _ConvertAnyMessage(self, value: Any, message: Any, path: str) -> None:
+        if isinstance(value, dict) and value.keys() == {"@type", _BYTES}:
+            message.type_url = value["@type"]
+            message.value = base64.b64decode(value[_BYTES], validate=True)
+        else:
+            super()._ConvertAnyMessage(value, message, path)
+
+    def _ConvertValueMessage(self, value: Any, message: Any, path: str) -> None:
+        if isinstance(value, Decimal):
+            self._ConvertAndSetScalar(
+                message, message.DESCRIPTOR.fields_by_name["number_value"], value, path
+            )
+        else:
+            super()._ConvertValueMessage(value, message, path)
+
+    def _ConvertAndSetScalar(self, message: Any, field: Any, value: Any, path: str) -> None:
+        super()._ConvertAndSetScalar(message, field, _number(field, value), path)
+
+    def _ConvertAndAppendScalar(self, message: Any, field: Any, value: Any, path: str) -> None:
+        super()._ConvertAndAppendScalar(message, field, _number(field, value), path)
+
+    def _ConvertMapFieldValue(self, value: Any, message: Any, field: Any, path: str) -> None:
+        if isinstance(value, dict):
+            keys, values = field.message_type.fields
+            value = {_number(keys, key): _number(values, each) for key, each in value.items()}
+        super()._ConvertMapFieldValue(value, message, field, path)
+
+
+def _own_values(field: Any) -> list[Any]:
+    return [each for each in field.enum_type.values if not each.name.startswith(ADDED)]
+
+
+def _number(field: FieldDescriptor, value: object) -> object:
+    """A number, also one in quotes, as the type of its field. Other values stay as they are."""
+    if field.cpp_type in (field.CPPTYPE_FLOAT, field.CPPTYPE_DOUBLE):
+        return float(value) if isinstance(value, Decimal) else value
+    if not (
+        (field.cpp_type in _INTEGERS and isinstance(value, float | Decimal | str))
+        or (field.enum_type and isinstance(value, float | Decimal))
+    ):
+        return value
+    with contextlib.suppress(InvalidOperation):
+        number = Decimal(str(value))
+        if -(1 << 64) < number < 1 << 64 and number == int(number) and " " not in str(value):
+            return int(number)
+    raise ValueError(f"{str(value)[:100]} is no integer of at most 64 bits")

@@ -1,0 +1,168 @@
+"""What a schema can do, whatever its format.
+
+schema = parse(SchemaType.AVRO, text, references={})
+schema.identity()                 # equal for schemas that are the same
+schema.cannot_read(earlier)       # empty when `schema` is backward compatible
+"""
+
+from __future__ import annotations
+
+import abc
+import enum
+import importlib
+from collections.abc import Callable, Iterable, Mapping
+from types import ModuleType
+from typing import ClassVar, Final, NamedTuple
+
+from kcluster.basics.extras import not_installed
+from kcluster.errors import KclusterError
+
+TEXT_BYTES_MAX: Final = 1 << 20
+"""The largest schema. Each is stored in one record, which brokers limit to about this size."""
+
+DEPTH_MAX: Final = 100
+"""How deeply the text of a schema can be nested, and how long a chain of references can be."""
+
+
+class SchemaType(enum.StrEnum):
+    AVRO = "AVRO"
+    JSON = "JSON"
+    PROTOBUF = "PROTOBUF"
+
+
+class InvalidSchema(KclusterError):
+    """A text is no schema, or exceeds a limit. The message says where and why."""
+
+
+class InvalidValue(KclusterError):
+    """A value, or its bytes, does not fit a schema. The message says where and why."""
+
+
+class SchemaField(NamedTuple):
+    """A field of the values of a schema. The entries of a map have the name `*`."""
+
+    name: str
+    inside: Callable[[], Iterable[SchemaField]]
+    """Returns the fields of its value, or of its items. A recursive type has them without end."""
+    marks: frozenset[str] = frozenset()
+    """The field has one of these in each version, under any name: an alias, or its number."""
+    type: str = ""
+    """The name of its type, in formats that let a field be renamed without a mark."""
+
+
+class Schema(abc.ABC):
+    type: ClassVar[SchemaType]
+
+    text: str
+    """The canonical text, which a registry stores."""
+
+    flaw: str = ""
+    """Why a registry refuses this schema as a new one, although other registries have stored such
+    schemas. The mode IMPORT takes it, and its data is read where the text allows that."""
+
+    @abc.abstractmethod
+    def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
+        """`references` has the schemas to which this one refers directly, by the name of the
+        reference. Raises InvalidSchema."""
+
+    @classmethod
+    @abc.abstractmethod
+    def names_in(cls, text: str) -> list[str]:
+        """The names of the references that a text needs. Raises InvalidSchema."""
+
+    @classmethod
+    def optional_names_in(cls, text: str) -> list[str]:
+        """The names of `names_in` without which the schema is valid, too."""
+        return []
+
+    @abc.abstractmethod
+    def normalized(self) -> str:
+        """The text for `normalize=true`, in which also the order that has no meaning is fixed."""
+
+    def identity(self) -> str:
+        """A text that is equal for the schemas that Confluent's registry takes for the same one
+        (`ParsedSchema.equivalent`), however a client has printed them."""
+        return self.text
+
+    def resolved(self) -> str:
+        """The text for `format=resolved`, in which Avro writes out the types of its references."""
+        return self.text
+
+    def type_names(self) -> list[str]:
+        """The full names of the outermost records or messages, or the title of a JSON Schema."""
+        return []
+
+    def serialized(self) -> str:
+        """The text for `format=serialized`, which only differs for Protobuf."""
+        return self.text
+
+    @abc.abstractmethod
+    def cannot_read(self, writer: Schema) -> list[str]:
+        """Why this schema cannot read all data of `writer`, which has the same type: one sentence
+        for each incompatibility, with its place in the schema. Empty if it can."""
+
+    @abc.abstractmethod
+    def decode(self, data: bytes) -> object:
+        """The value, made of what JSON can have. `data` is what follows the id of the schema in a
+        record; for Protobuf, it begins with the path of the message type. Raises InvalidValue."""
+
+    @abc.abstractmethod
+    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+        """The inverse of `decode`. Protobuf takes the message type from its name `message`, else
+        from `like`, which is earlier data, else it takes the first. Raises InvalidValue."""
+
+    @abc.abstractmethod
+    def fields(self) -> Iterable[SchemaField]:
+        """The outermost fields that a value can have. The branches of a union can repeat a name."""
+
+
+def violations(level: str, new: Schema, old: Schema, version: int | None = None) -> list[str]:
+    """Return the reasons why a level of compatibility other than NONE does not let `new` follow
+    `old`. Both have the same type. `version` is the number of `old`, or None if that is a file."""
+    backward = f"The new schema cannot read data of version {version}"
+    forward = f"Version {version} cannot read data of the new schema"
+    if version is None:
+        backward = "The new schema cannot read old data"
+        forward = "The old schema cannot read new data"
+    reasons = []
+    if not level.startswith("FORWARD"):
+        reasons += [f"{backward}: {why}" for why in new.cannot_read(old)]
+    if not level.startswith("BACKWARD"):
+        reasons += [f"{forward}: {why}" for why in old.cannot_read(new)]
+    return reasons
+
+
+_CLASSES: Final = {
+    SchemaType.AVRO: ("avro_schema", "AvroSchema"),
+    SchemaType.JSON: ("json_schema", "JsonSchema"),
+    SchemaType.PROTOBUF: ("protobuf_schema", "ProtobufSchema"),
+}
+"""The module and the class of each format."""
+
+
+def class_of(kind: SchemaType) -> type[Schema]:
+    """Raises UsageError when the libraries of this format are not installed."""
+    module, name = _CLASSES[kind]
+    found: type[Schema] = getattr(imported(kind, module), name)
+    return found
+
+
+def imported(kind: SchemaType, module: str) -> ModuleType:
+    """A module of this package. Raises UsageError as `class_of` does."""
+    try:
+        return importlib.import_module(f"kcluster.registry.formats.{module}")
+    except ModuleNotFoundError as error:
+        raise not_installed("registry", f"a schema of the type {kind}") from error
+
+
+def parse(
+    kind: SchemaType, text: str, references: Mapping[str, Schema], *, is_stored: bool = False
+) -> Schema:
+    """Raises InvalidSchema, or UsageError as `class_of` does. A stored schema may have a flaw."""
+    size = len(text.encode(errors="replace"))
+    if size > TEXT_BYTES_MAX:
+        raise InvalidSchema(f"the schema has {size:,} bytes; the limit is {TEXT_BYTES_MAX:,}")
+    schema = class_of(kind)(text, references)
+    if schema.flaw and not is_stored:
+        raise InvalidSchema(schema.flaw)
+    return schema

@@ -1,0 +1,171 @@
+"""Measures one cluster in several rounds, or compares two.
+
+Each cluster gets its own topic, and a warm-up that is not measured. With two clusters, the rounds
+alternate (A B A B ...), so that other work of the machine affects both in the same way. The results
+are medians over the rounds. The spread is (highest - lowest) / median.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import statistics
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict, dataclass
+from typing import Any, Final
+
+from kcluster.basics.model import address_text
+from kcluster.client import connect
+from kcluster.client.admin import admin_for
+from kcluster.client.security import ClientSecurity
+from kcluster.tools.bench import topic
+from kcluster.tools.bench.connection import Address
+from kcluster.tools.bench.produce import Connections, Load, Round
+
+SCHEMA: Final = 1
+
+FILE_DELETE_DELAY_MS: Final = "1000"
+"""Kafka keeps the files of a deleted topic for a minute by default. After a benchmark, these can be
+gigabytes."""
+
+
+_serial = itertools.count(1)
+"""Numbers the topics, since two targets may be the same cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    name: str
+    addresses: list[Address]
+    security: ClientSecurity | None = None
+
+    @property
+    def for_clients(self) -> connect.Target:
+        """The same cluster, as the clients of the library take it."""
+        where = [address_text(*address) for address in self.addresses]
+        return connect.Target(where, security=self.security)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    load: Load
+    replication_factor: int = -1
+    min_insync_replicas: int | None = None
+    warm_up_s: float = 1.0
+    rounds: int = 5
+    keep_topic: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The results of one cluster."""
+
+    target: Target
+    rounds: list[Round]
+    batch_bytes: int
+    records_in_batch: int
+
+    def median(self, figure: Callable[[Round], float]) -> float:
+        return statistics.median(map(figure, self.rounds))
+
+    def spread(self, figure: Callable[[Round], float]) -> float:
+        return spread([figure(each) for each in self.rounds])
+
+
+def spread(values: list[float]) -> float:
+    median = statistics.median(values)
+    return (max(values) - min(values)) / median if median else 0.0
+
+
+def mb_per_s(each: Round) -> float:
+    return each.mb_per_s
+
+
+def run(
+    targets: list[Target], plan: Plan, progress: Callable[[str, Round], None] | None = None
+) -> list[Outcome]:
+    """Measure the targets, and return one outcome for each. `progress` is called after each round.
+    UsageError or ApiError if a cluster does not answer or refuses the load."""
+    with ExitStack() as stack:
+        loads = [stack.enter_context(writing(target, plan)) for target in targets]
+        outcomes = [
+            Outcome(target, [], round(load.batch_bytes), load.records_in_batch)
+            for target, load in zip(targets, loads, strict=True)
+        ]
+        for load in loads:
+            if plan.warm_up_s > 0:
+                load.run(plan.warm_up_s)
+        for _ in range(plan.rounds):
+            for outcome, load in zip(outcomes, loads, strict=True):
+                done = load.run()
+                outcome.rounds.append(done)
+                if progress is not None:
+                    progress(outcome.target.name, done)
+    return outcomes
+
+
+@contextmanager
+def writing(target: Target, plan: Plan) -> Iterator[Connections]:
+    """Create a topic and connect to its leaders. At the end, close the connections and delete the
+    topic."""
+    name, partitions = f"kcluster-bench-{os.getpid()}-{next(_serial)}", plan.load.partitions
+    with ExitStack() as stack:
+        with admin_for(target.for_clients) as admin:
+            topic.create(admin, name, partitions, plan.replication_factor, _configs(plan))
+            if not plan.keep_topic:
+                stack.callback(topic.delete, target.for_clients, name)
+            leaders = topic.leaders(admin, name, partitions)
+        load = Connections(plan.load, name, leaders, target.security)
+        stack.callback(load.close)
+        yield load
+
+
+def _configs(plan: Plan) -> dict[str, str]:
+    configs = {
+        "file.delete.delay.ms": FILE_DELETE_DELAY_MS,
+        "max.message.bytes": str(max(1_048_588, plan.load.batch_bytes * 2)),
+    }
+    if plan.min_insync_replicas is not None:
+        configs["min.insync.replicas"] = str(plan.min_insync_replicas)
+    return configs
+
+
+def ratio(outcomes: list[Outcome]) -> float:
+    """Throughput of the first cluster, divided by that of the second."""
+    first, second = outcomes
+    return first.median(mb_per_s) / second.median(mb_per_s)
+
+
+def as_json(plan: Plan, outcomes: list[Outcome]) -> dict[str, Any]:
+    return {
+        "schema": SCHEMA,
+        "load": asdict(plan.load),
+        "replication_factor": plan.replication_factor,
+        "min_insync_replicas": plan.min_insync_replicas,
+        "results": [
+            {
+                "target": outcome.target.name,
+                "batch_bytes": outcome.batch_bytes,
+                "records_in_batch": outcome.records_in_batch,
+                "mb_per_s": round(outcome.median(mb_per_s), 2),
+                "spread": round(outcome.spread(mb_per_s), 3),
+                "records_per_s": round(outcome.median(lambda each: each.records_per_s)),
+                "latency_p50_us": round(outcome.median(lambda each: each.latency_p50_us), 1),
+                "latency_p99_us": round(outcome.median(lambda each: each.latency_p99_us), 1),
+                "rounds": [
+                    {"mb_per_s": round(each.mb_per_s, 2), **_rounded(asdict(each))}
+                    for each in outcome.rounds
+                ],
+            }
+            for outcome in outcomes
+        ],
+        **({"ratio": round(ratio(outcomes), 3)} if len(outcomes) == 2 else {}),
+    }
+
+
+def _rounded(figures: dict[str, Any]) -> dict[str, Any]:
+    return {
+        name: round(value, 4) if isinstance(value, float) else value
+        for name, value in figures.items()
+    }

@@ -1,0 +1,45 @@
+"""The processor time of the brokers of a cluster, if they run on this machine.
+
+A broker's process is the one that listens on the broker's port, so this works for any Kafka
+cluster.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable
+
+from kcluster.tools.bench.connection import CONNECT_S, Address
+from kcluster.world import process_table
+
+
+def find(brokers: Iterable[Address]) -> dict[Address, int]:
+    """The pid of each broker. Those that run on another machine, or belong to another user, are
+    left out."""
+    import psutil  # noqa: PLC0415 - 36 ms
+
+    try:
+        pids = {
+            listener.laddr.port: listener.pid
+            for listener in psutil.net_connections("tcp")
+            if listener.status == psutil.CONN_LISTEN and listener.pid
+        }
+    except psutil.Error:
+        return {}
+    return {
+        address: pids[address[1]] for address in brokers if address[1] in pids and _is_here(address)
+    }
+
+
+def _is_here(address: Address) -> bool:
+    """Whether this machine has the address: both ends of a connection to it are then the same."""
+    try:
+        with socket.create_connection(address, CONNECT_S) as connection:
+            return bool(connection.getsockname()[0] == connection.getpeername()[0])
+    except OSError:
+        return False
+
+
+def read_ms(pids: dict[Address, int]) -> dict[Address, int]:
+    """The processor time that each broker has used so far."""
+    return {address: process_table.cpu_ms(pid) for address, pid in pids.items()}

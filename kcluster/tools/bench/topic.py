@@ -1,0 +1,78 @@
+"""Creates the topic of a benchmark, finds its leaders, and deletes it."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import Admin, admin_for
+from kcluster.client.connect import Target
+from kcluster.client.driver import LOGGER
+from kcluster.client_core import operations as ops
+from kcluster.client_core.admin import Operation
+from kcluster.errors import ApiError, ErrorCode, TimedOut, UsageError
+from kcluster.tools.bench.connection import Address
+
+LEADERS_MS: Final = 15_000
+"""How long to wait until each partition has a leader and all its replicas are in sync."""
+
+
+def create(
+    admin: Admin, topic: str, partitions: int, replication_factor: int, configs: dict[str, str]
+) -> None:
+    try:
+        admin.create_topic(topic, partitions, replication_factor, configs)
+    except ApiError as error:
+        what = f"topic {topic} cannot be created: {error.code.name}"
+        raise UsageError(what, error.message or "") from None
+
+
+def delete(target: Target, topic: str) -> None:
+    """Delete the topic. A failure is only logged, so that the results are not lost."""
+    try:
+        with admin_for(target) as admin:
+            admin.delete_topics(topic)
+    except ApiError as error:
+        logging.getLogger(LOGGER).warning("topic %s was not deleted: %s", topic, error.with_code)
+
+
+def brokers(admin: Admin) -> list[Address]:
+    """The addresses of all brokers of the cluster. Raises TimedOut when no broker responds."""
+    try:
+        return [(broker.host, broker.port) for broker in admin.cluster().brokers]
+    except ApiError as error:
+        if error.code is not ErrorCode.REQUEST_TIMED_OUT:
+            raise
+        why = "the brokers are paused, overloaded or down"
+        raise TimedOut(error.message or "", why, "kcluster status") from None
+
+
+def leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Address]:
+    """Wait until each partition has all its replicas in sync, and a leader that serves it. Returns
+    the address of each leader. Raises ApiError when that takes too long."""
+    addresses = admin.do(_await_in_sync(topic, partitions), LEADERS_MS)
+    # Kafka names a new leader in Metadata before that has opened its log, and a benchmark does not
+    # repeat a refused batch.
+    admin.offsets([TopicPartition(topic, index) for index in range(partitions)])
+    return addresses
+
+
+def _await_in_sync(topic: str, partitions: int) -> Operation[dict[int, Address]]:
+    with ops.Reason() as reason:
+        while True:
+            metadata = yield from ops.described([topic])
+            addresses = {broker.node_id: (broker.host, broker.port) for broker in metadata.brokers}
+            ready = {
+                partition.partition_index: addresses[partition.leader_id]
+                for partition in metadata.topics[0].partitions
+                if partition.leader_id in addresses
+                and len(partition.isr_nodes) == len(partition.replica_nodes)
+            }
+            if len(ready) == partitions:
+                return ready
+            yield from reason.wait(
+                ErrorCode.LEADER_NOT_AVAILABLE,
+                f"only {len(ready)} of {partitions} partitions of {topic} have a leader and all"
+                " replicas in sync",
+            )

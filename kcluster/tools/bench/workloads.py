@@ -1,0 +1,229 @@
+"""Compares two clusters with several workloads: `kcluster bench compare`.
+
+    warm-up     rounds in turns, until the throughput of both clusters stands still
+    workloads   for each: a topic on both clusters, then rounds in turns (A B A B ...)
+
+A JVM needs about a minute of load until its figures stand still, so a comparison with a cold one
+says little. Other work of the machine affects both clusters in the same way, because they take
+turns.
+"""
+
+from __future__ import annotations
+
+import statistics
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from kcluster.client.admin import admin_for
+from kcluster.errors import ApiError
+from kcluster.tools.bench import server_cpu, topic
+from kcluster.tools.bench.compare import Plan, Target, spread, writing
+from kcluster.tools.bench.connection import Address
+from kcluster.tools.bench.fetch import Reader
+from kcluster.tools.bench.produce import Load, Round
+
+STEADY_ROUNDS: Final = 5
+STEADY_SPREAD: Final = 0.1
+"""The throughput stands still when the last `STEADY_ROUNDS` differ by less than this part of their
+median."""
+
+ROUND_BYTES: Final = 64 << 20
+"""How much a round writes at most. When gigabytes wait to be written to the disk, the kernel stops
+all writers for seconds (vm.dirty_ratio)."""
+
+ATTEMPTS: Final = 3
+"""How often a workload is begun when a cluster refuses a request in the middle."""
+
+Figure = tuple[str, str, Callable[["Rounds"], list[float]]]
+"""(name, unit, value in each round)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    name: str
+    load: Load
+    figures: tuple[Figure, ...]
+    is_reading: bool = False
+
+
+@dataclass(slots=True)
+class Rounds:
+    """The rounds of one workload on one cluster."""
+
+    rounds: list[Round] = field(default_factory=list)
+    leader_us: list[float] = field(default_factory=list)
+    """Processor time of the leader for each request. Empty when its process was not found, or when
+    there are several leaders."""
+    broker_us: list[float] = field(default_factory=list)
+    """Processor time of all brokers for each request."""
+
+
+THROUGHPUT: Final[Figure] = (
+    "throughput", "MB/s", lambda done: [each.mb_per_s for each in done.rounds]
+)  # fmt: skip
+LATENCY: Final[Figure] = (
+    "latency, p50", "us", lambda done: [each.latency_p50_us for each in done.rounds]
+)  # fmt: skip
+LATENCY_P99: Final[Figure] = (
+    "latency, p99", "us", lambda done: [each.latency_p99_us for each in done.rounds]
+)  # fmt: skip
+LEADER_CPU: Final[Figure] = "CPU of the leader", "us/request", lambda done: done.leader_us
+BROKERS_CPU: Final[Figure] = "CPU of all brokers", "us/request", lambda done: done.broker_us
+
+
+def workloads(round_s: float) -> list[Workload]:
+    def load(batch_bytes: int, **changes: Any) -> Load:
+        return Load(batch_bytes=batch_bytes, round_s=round_s, round_bytes=ROUND_BYTES, **changes)
+
+    writing = THROUGHPUT, LEADER_CPU, BROKERS_CPU
+    return [
+        Workload("write 16 KiB batches", load(16 << 10), writing),
+        Workload("write 64 KiB batches", load(64 << 10), writing),
+        Workload("write 1 MB batches", load(1_000_000), writing),
+        Workload(
+            "write 16 KiB batches to 12 partitions",
+            load(16 << 10, partitions=12),
+            (THROUGHPUT, BROKERS_CPU),
+        ),
+        Workload(
+            "write 1 KiB, one request at a time",
+            load(1, in_flight=1),
+            (LATENCY, LATENCY_P99, LEADER_CPU),
+        ),
+        Workload("read 64 KiB batches", load(64 << 10), (THROUGHPUT, LEADER_CPU), is_reading=True),
+    ]
+
+
+class MeasuredCluster:
+    def __init__(self, target: Target) -> None:
+        self.target = target
+        with admin_for(target.for_clients) as admin:
+            self.pids = server_cpu.find(topic.brokers(admin))
+
+    @contextmanager
+    def ready(self, workload: Workload) -> Iterator[Callable[[Rounds], Round]]:
+        """Prepare a workload. Yields a function that adds one round to `Rounds`."""
+        load = workload.load
+        with ExitStack() as stack:
+            writer = stack.enter_context(writing(self.target, Plan(load)))
+            run: Callable[[], Round] = writer.run
+            if workload.is_reading:
+                writer.run(load.round_s / 2)
+                reader = Reader(writer.topic, writer.leaders[0], self.target.security)
+                stack.callback(reader.close)
+                run = lambda: reader.run(load.round_s)  # noqa: E731 - a function of one expression
+            leader = writer.leaders[0] if load.partitions == 1 else None
+            yield lambda done: self._measure(run, leader, done)
+
+    def _measure(self, run: Callable[[], Round], leader: Address | None, done: Rounds) -> Round:
+        before = server_cpu.read_ms(self.pids)
+        result = run()
+        after = server_cpu.read_ms(self.pids)
+        used_us = {
+            address: (after[address] - before[address]) * 1000 / result.batches for address in after
+        }
+        done.rounds.append(result)
+        if used_us:
+            done.broker_us.append(sum(used_us.values()))
+        if leader in used_us:
+            done.leader_us.append(used_us[leader])
+        return result
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """One figure of one workload, as medians over the rounds."""
+
+    workload: str
+    figure: str
+    unit: str
+    values: tuple[float | None, ...]
+    """For each cluster; None where it could not be measured."""
+    spreads: tuple[float, ...]
+    """(highest - lowest) / median, for each cluster."""
+
+    @property
+    def ratio(self) -> float | None:
+        """The value of the first cluster, divided by that of the second."""
+        first, second = self.values
+        return first / second if first and second else None
+
+
+def compare(
+    targets: tuple[Target, Target],
+    chosen: list[Workload],
+    rounds: int,
+    warm_up_s: float,
+    note: Callable[[str], None],
+) -> Iterator[Result]:
+    """Compare two clusters, and yield each figure when it is known. `warm_up_s` limits the warm-up.
+    `note` gets lines about the progress. UsageError or ApiError if a cluster does not answer."""
+    clusters = [MeasuredCluster(target) for target in targets]
+    for cluster in clusters:
+        if not cluster.pids:
+            note(f"the brokers of {cluster.target.name} are not on this machine: no CPU figures")
+    if warm_up_s:
+        note(f"warming up, for up to {warm_up_s:.0f} s")
+        _warm_up(clusters, chosen[0], warm_up_s, note)
+    for workload in chosen:
+        note(workload.name)
+        for attempt in range(1, ATTEMPTS + 1):
+            try:
+                done = _run(workload, clusters, rounds)
+                break
+            except ApiError as error:
+                # An overloaded cluster may have moved a leader.
+                if attempt == ATTEMPTS:
+                    raise
+                note(f"{workload.name}, again: {error}")
+        yield from _results(workload, done)
+
+
+def _warm_up(
+    clusters: list[MeasuredCluster],
+    workload: Workload,
+    limit_s: float,
+    note: Callable[[str], None],
+) -> None:
+    deadline = time.monotonic() + limit_s
+    done = [Rounds() for _ in clusters]
+    with ExitStack() as stack:
+        runs = [stack.enter_context(cluster.ready(workload)) for cluster in clusters]
+        while time.monotonic() < deadline:
+            for run, each in zip(runs, done, strict=True):
+                run(each)
+            if all(map(_is_steady, done)):
+                return
+    note("the throughput still changes from round to round; the figures may be too low")
+
+
+def _is_steady(done: Rounds) -> bool:
+    last = THROUGHPUT[2](done)[-STEADY_ROUNDS:]
+    return len(last) == STEADY_ROUNDS and spread(last) < STEADY_SPREAD
+
+
+def _run(workload: Workload, clusters: list[MeasuredCluster], rounds: int) -> list[Rounds]:
+    done = [Rounds() for _ in clusters]
+    with ExitStack() as stack:
+        runs = [stack.enter_context(cluster.ready(workload)) for cluster in clusters]
+        for run in runs:
+            run(Rounds())  # The first round of a new topic is not counted.
+        for _ in range(rounds):
+            for run, each in zip(runs, done, strict=True):
+                run(each)
+    return done
+
+
+def _results(workload: Workload, done: list[Rounds]) -> Iterator[Result]:
+    for name, unit, read in workload.figures:
+        values = [read(each) for each in done]
+        yield Result(
+            workload.name,
+            name,
+            unit,
+            tuple(statistics.median(each) if each else None for each in values),
+            tuple(spread(each) if each else 0.0 for each in values),
+        )

@@ -1,0 +1,131 @@
+"""What was broken during a load, from the journal of its cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.core.traces import ClockAdvanced
+from kcluster.observe import event_traces as e
+from kcluster.observe.causes import sort_by_time
+from kcluster.observe.process_history import Clock, ProcessHistories
+from kcluster.wire.events import ClusterEvent
+
+FAULTS_MAX: Final = 2_000
+"""Maximum number of faults in a report. If there were more, those that followed each other closely
+become one."""
+
+BEGINS: Final = ("Died", "Paused", "FaultSet", "ClockAdvanced")
+ENDS: Final = ("Ready", "Removed", "Resumed", "FaultHealed", "FaultEnded")
+"""The events with which the faults of a report begin and end."""
+
+
+class Fault(msgspec.Struct, frozen=True):
+    """Something that was broken."""
+
+    subject: str
+    """Such as "broker 2" or "link 1-2"."""
+    text: str
+    """What was wrong, such as "paused" or "down: SIGKILL by kill-broker"."""
+    begin_ms: int
+    """Negative if it began before the load."""
+    end_ms: int | None
+    """None if it had not ended when the load ended."""
+    times: int = 1
+    """How many faults of the same subject it stands for."""
+    kind: str = ""
+    """down, paused, clock, or the kind of a `kcluster fault`, such as link. Earlier releases did
+    not store this and `target`."""
+    target: str = ""
+    """The id of a broker, "coordinator", or the target of a `kcluster fault`, such as 1-2."""
+
+
+def faults_during(
+    events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, clock: Clock
+) -> list[Fault]:
+    """Processes that did not run, and faults that commands have set. `begun_ms` is the beginning of
+    the load by the wall clock, and `until_ms` its end in ms after that."""
+    histories = ProcessHistories(clock)
+    open_: dict[object, Fault] = {}
+    found: list[Fault] = []
+
+    def begin(key: tuple[str, int], subject: str, text: str, kind: str, target: str = "") -> None:
+        open_.setdefault(key, Fault(subject, text, event.at_ms - begun_ms, None, 1, kind, target))
+
+    def end(*key: object) -> None:
+        fault = open_.pop(key, None)
+        if fault is not None and event.at_ms >= begun_ms:
+            found.append(msgspec.structs.replace(fault, end_ms=event.at_ms - begun_ms))
+
+    for event in sort_by_time([each for each in events if not each.topic]):
+        if event.at_ms > begun_ms + until_ms:
+            break
+        histories.apply(event)
+        id = event.broker
+        process = "coordinator" if id == COORDINATOR else str(id)
+        name = process if id == COORDINATOR else f"broker {id}"
+        match e.trace_of(event):
+            case e.Died():
+                end("paused", id)
+                begin(("down", id), name, f"down: {histories.end(id)}", "down", process)
+            case e.Ready() | e.Removed():
+                end("down", id)
+            case e.Paused():
+                begin(("paused", id), name, "paused", "paused", process)
+            case e.Resumed():
+                end("paused", id)
+            case e.FaultSet(number, kind, target, effect):
+                begin(("fault", number), f"{kind} {target}", effect, kind, target)
+            case e.FaultHealed(number) | e.FaultEnded(number):
+                end("fault", number)
+            case ClockAdvanced():
+                begin(("clock", event.seq), "clock", event.text, "clock")
+                end("clock", event.seq)
+    found += open_.values()
+    found.sort(key=lambda fault: fault.begin_ms)
+    apart_ms = until_ms // FAULTS_MAX + 1
+    while len(found) > FAULTS_MAX and apart_ms <= until_ms:
+        found = _joined(found, apart_ms)
+        apart_ms *= 2
+    return found[:FAULTS_MAX]
+
+
+def time_of_day(at_ms: int) -> str:
+    """Local time with ms."""
+    return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
+
+
+def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
+    """When a command that started at `started_ms` took effect, by the wall clock: the first begin
+    of a fault since then, or else the first end. `started_ms` if there was neither."""
+    since = [event for event in events if event.at_ms >= started_ms]
+    for names in (BEGINS, ENDS):
+        if times := [event.at_ms for event in since if event.event in names]:
+            return min(times)
+    return started_ms
+
+
+def _joined(found: Sequence[Fault], apart_ms: int) -> list[Fault]:
+    """Join faults of the same subject between which less than `apart_ms` has passed."""
+    last: dict[str, Fault] = {}
+    joined = []
+    for fault in found:
+        before = last.get(fault.subject)
+        if before is None or (
+            before.end_ms is not None and fault.begin_ms - before.end_ms >= apart_ms
+        ):
+            if before is not None:
+                joined.append(before)
+            last[fault.subject] = fault
+            continue
+        ends = (before.end_ms, fault.end_ms)
+        last[fault.subject] = msgspec.structs.replace(
+            before,
+            end_ms=None if None in ends else max(end for end in ends if end is not None),
+            times=before.times + fault.times,
+        )
+    return sorted([*joined, *last.values()], key=lambda fault: fault.begin_ms)

@@ -1,0 +1,339 @@
+"""Finds the cause of each anomaly in the journal of the cluster.
+
+    Verdict.runs: places of anomalies --.
+    journal --> observe/causes.py: -----+--> Finding: "orders-1, offsets 812 to 840 lost", causes
+                elections, causes
+
+A record that was acknowledged at an offset is lost when a broker becomes leader whose log ends at
+or before this offset. So the first such election after the acknowledgement is the cause. The second
+copy of a record is written after a change of the leader, too, or when the first answer is late.
+"""
+
+from __future__ import annotations
+
+import copy
+import itertools
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, TopicPartition, counted
+from kcluster.core.traces import Elected, Warned, WarningKind
+from kcluster.observe.causes import History, explain_all
+from kcluster.observe.event_traces import trace_of
+from kcluster.observe.fault_history import holds_up, parse_fault
+from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
+from kcluster.observe.process_history import UNKNOWN, Clock
+from kcluster.tools.chaos.judges.faults import Fault
+from kcluster.tools.chaos.judges.verdict import Run, Verdict
+from kcluster.wire.events import ClusterEvent
+
+FINDINGS_MAX: Final = 100
+"""Maximum number of findings in a report: those with the most records."""
+
+OF_SHARE_GROUPS: Final = ("delivered-after-accept", "delivered-too-often", "archived-early")
+"""The anomalies of `share_judge`."""
+
+MAY_FOLLOW: Final = frozenset(
+    {"lost-write", "inconsistent-offsets", "nonmonotonic-poll", "poll-skip", "unseen"}
+).union(OF_SHARE_GROUPS)
+"""Anomalies that an unclean election can cause: a shorter log replaces a longer one."""
+
+ANSWER_MS: Final = 15_000
+"""A fault may have held up an answer if it ended less than this before the record was acknowledged.
+Producers wait for about so long before they send a record again."""
+
+LATE_MS: Final = 200
+"""An acknowledgement that arrives later than this after an election comes from a leader that does
+not know of it."""
+
+NAMED_MAX: Final = 5
+"""Maximum number of faults that one cause names."""
+
+DAMAGES: Final = (WarningKind.LOG_DAMAGED, WarningKind.COMMITTED_TRUNCATED)
+
+WORDS: Final = {
+    "lost-write": "lost",
+    "duplicate": "written twice",
+    "reordering": "out of order",
+    "foreign-write": "never sent",
+    "phantom-write": "refused, but written",
+    "inconsistent-offsets": "given to two records",
+    "nonmonotonic-poll": "received again",
+    "poll-skip": "skipped by a reader",
+    "unseen": "received by no reader",
+    "aborted-read": "received from an aborted transaction",
+    "delivered-after-accept": "delivered after a confirmed acceptance",
+    "delivered-too-often": "delivered more often than the limit permits",
+    "archived-early": "archived before the last permitted delivery",
+}
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """Records with the same anomaly and the same cause."""
+
+    anomaly: str
+    partition: int
+    """-1 if it is not about a single partition."""
+    first_offset: int
+    """-1 if the offsets are not known."""
+    last_offset: int
+    records: int
+    brokers: list[int]
+    """The replicas that have the anomaly; empty if it is not about replicas."""
+    text: str
+    """What happened, such as "orders-1, offsets 812 to 840 lost"."""
+    causes: list[str]
+    """A chain with the nearest cause first."""
+    at_ms: int = -1
+    """When the first of the records was acknowledged, in ms since the beginning of the load; -1 if
+    that is not known."""
+
+    def __str__(self) -> str:
+        return ": ".join([self.text, *self.causes])
+
+
+@dataclass(frozen=True, slots=True)
+class ProducerGuarantees:
+    """The settings that decide what may happen to its records."""
+
+    acks: int
+    is_idempotent: bool
+
+
+def find(
+    verdict: Verdict,
+    topic: str,
+    producer: ProducerGuarantees,
+    events: Sequence[ClusterEvent],
+    begun_ms: int,
+    clock: Clock,
+    faults: Sequence[Fault] = (),
+) -> list[Finding]:
+    """What the verdict has found, most records first. `events` is the journal, and empty if it
+    cannot be read. `begun_ms`: the beginning of the load by the wall clock. `faults` has what was
+    broken during the load."""
+    partitions = {partition for _, partition, _ in verdict.runs if partition >= 0}
+    tps = [TopicPartition(topic, partition) for partition in partitions]
+    histories = explain_all(events, tps, clock) if tps else {}
+    restores = [event for event in events if event.event == "Restored"]
+    damages = [event for event in events if event.type == "warning" and _is_damage(event)]
+    found = []
+    for (name, partition, brokers), runs in verdict.runs.items():
+        tp = TopicPartition(topic, partition)
+        own = [each for each in damages if each.text.startswith((f"{tp} ", f"{tp}:"))]
+        causes = _Causes(producer, restores, own, histories.get(tp), begun_ms, faults)
+        for run, cause in _joined((run, causes.of(name, brokers, run)) for run in runs):
+            if run.first_offset >= 0:  # some anomalies are found twice at the same offset
+                run.records = min(run.records, run.last_offset - run.first_offset + 1)
+            text = _text(name, tp, brokers, run)
+            chain = [*cause.chain] or ([UNKNOWN] if events else [])
+            found.append(
+                Finding(
+                    name, partition, run.first_offset, run.last_offset, run.records, [*brokers],
+                    text, chain, run.at_ms,
+                )
+            )  # fmt: skip
+    found.sort(key=lambda each: (-each.records, each.partition, each.first_offset))
+    return found
+
+
+def without_promise(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -> frozenset[int]:
+    """The partitions that had an election after which records may be missing, whatever the producer
+    does."""
+    return frozenset(
+        event.partition
+        for event in events
+        if event.type == "election" and event.topic == topic and event.at_ms >= begun_ms
+        if isinstance(trace := trace_of(event), Elected) and trace.source in UNSAFE_SOURCES
+    )
+
+
+def _is_damage(event: ClusterEvent) -> bool:
+    return isinstance(trace := trace_of(event), Warned) and trace.kind in DAMAGES
+
+
+class _Cause(NamedTuple):
+    chain: tuple[str, ...] = ()
+    """Empty if it is not known."""
+    is_event: bool = False
+    """Whether it is a single event, to which all these records belong."""
+
+
+def _joined(found: Iterable[tuple[Run, _Cause]]) -> Iterator[tuple[Run, _Cause]]:
+    """Join runs that one event has caused, and others with the same cause if their offsets meet."""
+    by_cause: dict[_Cause, list[Run]] = {}
+    for run, cause in found:
+        by_cause.setdefault(cause, []).append(run)
+    for cause, runs in by_cause.items():
+        last: Run | None = None
+        for run in sorted(runs, key=lambda run: run.first_offset):
+            if last is not None and (cause.is_event or run.first_offset <= last.last_offset + 1):
+                last.last_offset = max(last.last_offset, run.last_offset)
+                last.records += run.records
+                last.at_ms = min(last.at_ms, run.at_ms)
+                continue
+            if last is not None:
+                yield last, cause
+            last = copy.copy(run)
+        if last is not None:
+            yield last, cause
+
+
+class _Causes:
+    """Finds the causes of the anomalies of one partition."""
+
+    def __init__(
+        self,
+        producer: ProducerGuarantees,
+        restores: Sequence[ClusterEvent],
+        damages: Sequence[ClusterEvent],
+        history: History | None,
+        begun_ms: int,
+        faults: Sequence[Fault],
+    ) -> None:
+        """`restores` has the restores of snapshots, and `damages` the warnings about its logs."""
+        self._producer = producer
+        self._begun_ms = begun_ms
+        self._faults = faults
+        self._leaderships = [
+            each
+            for each in (history.leaderships if history is not None else ())
+            if each.at_ms >= begun_ms and each.leader_epoch > 0
+        ]
+        self._restores = restores
+        self._damages = damages
+
+    def of(self, name: str, brokers: Sequence[int], run: Run) -> _Cause:
+        if name == "lost-write":
+            return self._loss(brokers, run)
+        if name == "duplicate" and not self._producer.is_idempotent:
+            return self._repetition(run)
+        if name in ("diverged-logs", "corrupt-log"):
+            return self._damage(brokers)
+        if name in MAY_FOLLOW:
+            unsafe = [
+                each
+                for each in self._leaderships
+                if each.source in UNSAFE_SOURCES and each.log_end_offset <= run.first_offset
+            ]
+            if unsafe:
+                return _Cause((_describe(unsafe[-1]), *unsafe[-1].causes), is_event=True)
+        return _Cause()
+
+    def _loss(self, brokers: Sequence[int], run: Run) -> _Cause:
+        acks = self._producer.acks
+        if acks == 0:
+            return _Cause(("the producer used acks=0, so no broker confirmed that it had them",))
+        acknowledged_ms = self._begun_ms + run.at_ms
+        begun = self._shorter(run.first_offset, acknowledged_ms)
+        for restore in self._restores:
+            if restore.at_ms >= acknowledged_ms:
+                if begun is None or restore.at_ms <= begun.at_ms:
+                    return _Cause((f"the supervisor {restore.text}",), is_event=True)
+                break
+        used = "the producer used acks=1" if acks == 1 else ""
+        if begun is not None:
+            why = _named(self._obstacles(begun, run))
+            facts = [_describe(begun) + (why and f" ({why})")]
+            if self._begun_ms + run.last_ms > begun.at_ms + LATE_MS and begun.leader_before >= 0:
+                facts.append(f"broker {begun.leader_before} still took records")
+            first = "; ".join([*facts, used] if used else facts)
+            return _Cause((first, *begun.causes), is_event=True)
+        found = self._damage(brokers)
+        return _Cause((used,)) if used and not found.chain else found
+
+    def _obstacles(self, begun: Leadership, run: Run) -> Iterator[Fault]:
+        """The faults that may have kept the records from the new leader, or the election from the
+        old one. Those that have caused the election are left out, because its causes name them."""
+        elected_ms, old = begun.at_ms - self._begun_ms, begun.leader_before
+        for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
+            if part := parse_fault(fault.kind, fault.target):
+                pairs = (begun.leader, old), (old, COORDINATOR)
+                is_cause = any(holds_up(part, fault.text, *pair) for pair in pairs)
+            else:
+                is_cause = fault.kind in ("down", "paused") and fault.target == str(begun.leader)
+            if is_cause and not any(_named([fault]) in cause for cause in begun.causes):
+                yield fault
+
+    def _shorter(self, offset: int, acknowledged_ms: int) -> Leadership | None:
+        """The leadership that has removed the record from the log."""
+        begun = self._leaderships
+        next_ = bisect_left(begun, acknowledged_ms, key=attrgetter("at_ms"))
+        # The client may have read the acknowledgement only after the election.
+        for each in itertools.chain(begun[next_:], reversed(begun[:next_])):
+            if 0 <= each.log_end_offset <= offset:
+                return each
+        return None
+
+    def _repetition(self, run: Run) -> _Cause:
+        why = "the producer is not idempotent"
+        for begun in self._leaderships:
+            if run.first_copy < begun.log_end_offset <= run.first_offset:
+                first = (
+                    f"{why}, and sent them again when broker {begun.leader} led {_epochs(begun)}"
+                )
+                return _Cause((first, *begun.causes), is_event=True)
+        late = f"{why}, and sent them again because the first answer was late"
+        fault = _named(self._active(run.at_ms - ANSWER_MS, run.at_ms))
+        return _Cause((late, fault) if fault else (late,))
+
+    def _active(self, from_ms: int, to_ms: int) -> Iterator[Fault]:
+        """The faults that were active at any time in between, the oldest first."""
+        for fault in self._faults:
+            if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
+                yield fault
+
+    def _damage(self, brokers: Sequence[int]) -> _Cause:
+        """What these brokers have reported about their logs."""
+        for event in self._damages:
+            if event.process in brokers:
+                return _Cause((f"broker {event.process} reported", event.text), is_event=True)
+        return _Cause()
+
+
+def _named(faults: Iterable[Fault]) -> str:
+    """The newest NAMED_MAX different faults as one text."""
+    texts = [*dict.fromkeys(f"{fault.subject} {fault.text}" for fault in faults)]
+    return "; ".join(texts[-NAMED_MAX:])
+
+
+def _describe(begun: Leadership) -> str:
+    """The beginning of a leadership, which has removed records from the log."""
+    elected = f"broker {begun.leader} was elected"
+    match begun.source:
+        case "unclean":
+            return f"{elected} without being in sync {_epochs(begun)}"
+        case "lossy":
+            return f"{elected} {_epochs(begun)} after all replicas in sync had lost data"
+    return f"{elected} {_epochs(begun)} with a log that ended at offset {begun.log_end_offset}"
+
+
+def _epochs(begun: Leadership) -> str:
+    before = f"{begun.epoch_before} to " if begun.epoch_before >= 0 else ""
+    return f"(epoch {before}{begun.leader_epoch})"
+
+
+def _text(name: str, tp: TopicPartition, brokers: Sequence[int], run: Run) -> str:
+    word = WORDS.get(name, name)
+    if tp.partition < 0:
+        return f"{tp.topic}: {counted(run.records, 'time')} {word}"
+    where = f" on broker{'s' if len(brokers) > 1 else ''} {', '.join(map(str, brokers))}"
+    if not brokers:
+        where = ""
+    if name == "diverged-logs":
+        return f"{tp}: the logs{where} differ from offset {run.first_offset} on"
+    if name == "corrupt-log":
+        return f"{tp}: the log{where} is damaged from offset {max(run.first_offset, 0)} on"
+    if run.first_offset < 0:
+        return f"{tp}: {counted(run.records, 'record')} {word}{where}"
+    if run.first_offset == run.last_offset:
+        return f"{tp}, offset {run.first_offset} {word}{where}"
+    text = f"{tp}, offsets {run.first_offset} to {run.last_offset} {word}{where}"
+    if run.records == run.last_offset - run.first_offset + 1:
+        return text
+    return f"{text} ({counted(run.records, 'record')})"

@@ -1,0 +1,253 @@
+"""Judges a load that has finished: reads its replicas, asks the judges, and builds the report.
+
+replicas --> judge --------------.
+readers  --> transaction_judge --+--> Verdict --> findings, with the journal --> Report
+members  --> share_judge --------'
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition, counted
+from kcluster.check import groups
+from kcluster.check.groups import GroupHistory
+from kcluster.client.admin import Admin
+from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
+from kcluster.errors import CorruptLogError
+from kcluster.observe.fault_history import count_struck
+from kcluster.processes.journal import read_events
+from kcluster.processes.workdir import locate
+from kcluster.tools.chaos.judges import findings
+from kcluster.tools.chaos.judges import transactions as transaction_judge
+from kcluster.tools.chaos.judges.faults import faults_during, time_of_day
+from kcluster.tools.chaos.judges.findings import FINDINGS_MAX
+from kcluster.tools.chaos.judges.marks import marks_of
+from kcluster.tools.chaos.judges.records import Judge, Replica
+from kcluster.tools.chaos.judges.replicas import (
+    BEHIND_S,
+    Batch,
+    Unreadable,
+    from_broker,
+    from_files,
+)
+from kcluster.tools.chaos.judges.transactions import History, Reading
+from kcluster.tools.chaos.load.ledger import Meter, Stream
+from kcluster.tools.chaos.load.plan import LoadPlan
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.topic import Topic
+from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.reports.report import (
+    Course,
+    LoadSettings,
+    ReplicaReport,
+    Report,
+    ShareCounts,
+    make_report,
+    with_faults,
+)
+
+if TYPE_CHECKING:
+    from kcluster.tools.chaos.load.share_group import ShareGroup
+
+
+@dataclass(slots=True)
+class PartitionEnd:
+    """State of a partition after the writing. Offsets are -1 if no broker answered."""
+
+    leader: int = -1
+    replicas: list[int] = field(default_factory=list)
+    isr: list[int] = field(default_factory=list)
+    log_start_offset: int = -1
+    high_watermark: int = -1
+
+
+@dataclass(frozen=True, slots=True)
+class FinishedLoad:
+    """What a load has sent and received. `begins`, `ends` and both `seen` are by partition."""
+
+    plan: LoadPlan
+    settings: LoadSettings
+    command: str
+    local_cluster: str | None
+    """The name of the cluster, if its files and its journal are on this machine."""
+    topic: Topic
+    workload: Workload
+    streams: list[Stream]
+    meter: Meter
+    begins: list[int]
+    """The log end offsets before the load."""
+    ends: list[PartitionEnd]
+    seen: list[Seen]
+    seen_again: list[Seen]
+    """What a new consumer received after the load; only with transactions."""
+    share: ShareGroup | None
+    groups: GroupHistory
+    histories: list[History]
+    notes: list[str]
+    is_drained: bool
+    """Whether the readers have reached the end."""
+    is_read_again: bool
+    is_settled: bool
+
+
+def judge_load(
+    load: FinishedLoad, admin: Admin | None, last_ms: int, *, has_program: bool
+) -> Report:
+    """`admin` fetches the replicas of a cluster that is not local; it is None if no broker can be
+    reached. The report counts the faults until the wall clock time `last_ms`, inclusive."""
+    plan, settings, cluster = load.plan, load.settings, load.local_cluster
+    judge = Judge(load.workload, load.streams, plan.acks)
+    verdict = judge.verdict
+    is_drained = load.is_drained and load.share is None
+    replicas, logs = _judge_replicas(load, admin, judge, is_drained=is_drained)
+    transactions = None
+    if plan.has_transactions:
+        readings = [
+            Reading("the readers", load.seen, is_drained),
+            Reading("a new consumer", load.seen_again, load.is_read_again),
+        ]
+        starts = [end.log_start_offset for end in load.ends]
+        transaction_judge.check(
+            verdict, load.workload, load.histories, readings, starts, judge.flags
+        )
+        transactions = transaction_judge.counts(load.histories)
+        logs = [seen.tokens for seen in load.seen_again]
+    share = _judge_share_group(load, judge, logs)
+    for name, example in groups.find(load.groups, {}):
+        verdict.anomalies.add(name, example)
+
+    events = list(read_events(locate(cluster) / "logs")) if cluster else []
+    begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
+    until_ms = samples.until_ms(settings.seconds)
+    faults = faults_during(events, begun_ms, until_ms, time_of_day)
+    producer = findings.ProducerGuarantees(settings.acks, settings.enable_idempotence)
+    found = findings.find(verdict, plan.topic, producer, events, begun_ms, time_of_day, faults)
+    marks = marks_of(events, found, plan.topic, begun_ms, until_ms)
+    notes = [*load.notes]
+    if (left_out := len(found) - FINDINGS_MAX) > 0:
+        notes.append(f"{counted(left_out, 'place')} with fewer records are not listed")
+    report = make_report(
+        settings,
+        load.meter,
+        verdict,
+        replicas,
+        notes,
+        sum(seen.repeated for seen in load.seen),
+        is_settled=load.is_settled,
+        transactions=transactions,
+        findings=found[:FINDINGS_MAX],
+        course=Course(begun_ms, samples, faults, marks),
+        without_promise=findings.without_promise(events, plan.topic, begun_ms),
+        share=share,
+        has_lost_share_state=bool(findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)),
+        command=load.command,
+    )
+    if cluster is None:
+        return report
+    struck = count_struck(events, begun_ms, last_ms)
+    return with_faults(report, struck, plan.min_faults, has_program=has_program)
+
+
+def _judge_replicas(
+    load: FinishedLoad, admin: Admin | None, judge: Judge, *, is_drained: bool
+) -> tuple[list[ReplicaReport], list[Sequence[int]]]:
+    """Return what was read of each replica. With a share group, also return the tokens of each
+    partition by offset."""
+    reports: list[ReplicaReport] = []
+    logs: list[Sequence[int]] = []
+    directories = _broker_directories(load.local_cluster) if load.local_cluster else {}
+    has_seen_all = load.plan.readers and not load.plan.has_transactions
+    for partition, end in enumerate(load.ends):
+        tp = TopicPartition(load.plan.topic, partition)
+        # The leader may have changed since all replicas were in sync. A broker may refuse to
+        # serve consumers from a follower, so the report has to know which replica leads.
+        for state in load.topic.states(admin) if admin is not None else ():
+            if state.index == partition and state.leader >= 0:
+                end.leader = state.leader
+        brokers = end.replicas or [
+            broker for broker, path in directories.items() if (path / str(tp)).is_dir()
+        ]
+        replicas = [
+            Replica(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
+            for broker in brokers
+        ]
+        for replica in replicas:
+            if load.local_cluster:
+                replica.batches = _read_files(directories, tp, end, replica)
+            else:
+                replica.batches = _fetch(admin, tp, end, replica)
+        begin, log_start = load.begins[partition], max(end.log_start_offset, 0)
+        seen = load.seen[partition] if has_seen_all else None
+        tokens = judge.partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
+        if load.share is not None:
+            logs.append(tokens)
+        reports += [
+            ReplicaReport(
+                partition,
+                replica.broker,
+                replica.broker == end.leader,
+                replica.is_in_sync,
+                replica.records,
+                replica.end_offset,
+                replica.problem,
+            )
+            for replica in replicas
+        ]
+    return reports, logs
+
+
+def _judge_share_group(
+    load: FinishedLoad, judge: Judge, tokens: list[Sequence[int]]
+) -> ShareCounts | None:
+    """`tokens` has the records that the group had to deliver, by partition."""
+    if (share := load.share) is None:
+        return None
+    from kcluster.tools.chaos.judges.share_groups import Log, check  # noqa: PLC0415 - only for --share
+
+    logs = [
+        Log(own, end.log_start_offset, start)
+        for own, end, start in zip(tokens, load.ends, share.start_offsets, strict=True)
+    ]
+    return check(judge.verdict, load.plan.topic, share.deliveries, logs, share.delivery_limit)
+
+
+def _fetch(
+    admin: Admin | None, tp: TopicPartition, end: PartitionEnd, replica: Replica
+) -> Iterator[Batch]:
+    if admin is None or end.high_watermark < 0:
+        raise Unreadable(f"the high watermark of {tp} is not known")
+    begin = max(end.log_start_offset, 0)
+    behind_s = BEHIND_S if replica.is_in_sync else 0.0
+    yield from from_broker(admin, replica.broker, tp, begin, end.high_watermark, behind_s)
+
+
+def _read_files(
+    directories: dict[int, Path], tp: TopicPartition, end: PartitionEnd, replica: Replica
+) -> Iterator[Batch]:
+    if replica.broker not in directories:
+        raise Unreadable(f"broker {replica.broker} has no directory on this machine")
+    directory = directories[replica.broker]
+    end_offset = end.high_watermark if end.high_watermark >= 0 else None
+    if not replica.is_in_sync:
+        # Records above its own high watermark may still be truncated by its next leader.
+        own = _high_watermark(directory, tp)
+        end_offset = own if end_offset is None else min(own, end_offset)
+    yield from from_files(directory / str(tp), end_offset)
+
+
+def _broker_directories(cluster: str) -> dict[int, Path]:
+    """The log directories of a cluster by broker id. The cluster need not run."""
+    paths = {path.name.removeprefix("broker-"): path for path in locate(cluster).glob("broker-*")}
+    return {int(id): path for id, path in paths.items() if id.isdecimal() and path.is_dir()}
+
+
+def _high_watermark(directory: Path, tp: TopicPartition) -> int:
+    """The high watermark in a broker's checkpoint file; 0 if it is not there."""
+    try:
+        return parse_offsets((directory / HIGH_WATERMARKS).read_bytes()).get(tp, 0)
+    except (OSError, CorruptLogError):
+        return 0

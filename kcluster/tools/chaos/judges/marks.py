@@ -1,0 +1,59 @@
+"""What the time line of a load marks: elections, changes of ISRs, and anomalies."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from kcluster.tools.chaos.judges.findings import Finding
+from kcluster.wire.events import ClusterEvent
+
+SLOTS: Final = 300
+"""The time of a load is divided into so many parts. What is of one type and in one part becomes a
+single `Mark`."""
+
+REACTIONS: Final = ("election", "isr")
+"""Types of events that show how the cluster has reacted."""
+
+ANOMALY: Final = "anomaly"
+
+
+class Mark(msgspec.Struct, frozen=True):
+    """Something on the time line: elections, changes of ISRs, or anomalies that are close to each
+    other."""
+
+    at_ms: int
+    type: str
+    """election or isr, as in `kcluster events`, or anomaly. The time of an anomaly is that of the
+    acknowledgement of its first record."""
+    events: int
+    text: str
+    """That of the first one."""
+
+
+def marks_of(
+    events: Iterable[ClusterEvent],
+    findings: Iterable[Finding],
+    topic: str,
+    begun_ms: int,
+    until_ms: int,
+) -> list[Mark]:
+    """The marks of the topic."""
+    slot_ms = until_ms // SLOTS + 1
+    found: dict[tuple[int, str], Mark] = {}
+    reactions = (
+        Mark(event.at_ms - begun_ms, event.type, 1, f"{event.subject}: {event.text}")
+        for event in events
+        if event.topic == topic and event.type in REACTIONS
+    )
+    anomalies = (Mark(each.at_ms, ANOMALY, 1, each.text) for each in findings)
+    for mark in itertools.chain(reactions, anomalies):
+        if 0 <= mark.at_ms <= until_ms:
+            key = mark.at_ms // slot_ms, mark.type
+            first = min(found.get(key, mark), mark, key=lambda each: each.at_ms)
+            count = found[key].events + 1 if key in found else 1
+            found[key] = msgspec.structs.replace(first, events=count)
+    return sorted(found.values(), key=lambda mark: (mark.at_ms, mark.type))

@@ -1,0 +1,380 @@
+"""Compares the sent records with every replica, and with what the readers received.
+
+    replicas --batches--> `held`: the token of the record at each offset --> anomalies, by name
+
+The first replica is read in full. The others are compared with it, batch by batch. From the first
+difference on, a replica is read too, and checked on its own. Identical replicas are checked once.
+
+The names of the anomalies are those in `check/anomalies.py`, and these two:
+
+    unseen           a record is in the log, but no reader received it although they read to the end
+    corrupt-log      a replica has damaged files
+
+Some anomalies are allowed with some producer settings: see `is_promised`.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.errors import CorruptLogError
+from kcluster.tools.chaos.judges.replicas import Batch, Unreadable
+from kcluster.tools.chaos.judges.verdict import Place, Verdict
+from kcluster.tools.chaos.load.ledger import FAIL, OK, Stream
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.workload import (
+    EMPTY,
+    FOREIGN,
+    OTHER,
+    Workload,
+    sequence_of,
+    stream_of,
+    token_of,
+)
+from kcluster.wire.records import read_records
+
+LOST: Final = 1
+DUPLICATED: Final = 2
+REORDERED: Final = 4
+
+
+def is_promised(name: str, acks: int, *, is_idempotent: bool) -> bool:
+    """Whether Kafka guarantees a producer with these settings that this anomaly never happens."""
+    match name:
+        case "lost-write":
+            return acks == -1
+        case "duplicate" | "reordering":
+            return acks == -1 and is_idempotent
+    return True
+
+
+@dataclass(slots=True)
+class Replica:
+    """A replica to check. The `Judge` sets `records`, `end_offset` and `problem`."""
+
+    broker: int
+    batches: Iterable[Batch] = ()
+    """From the log start to the high watermark. If the replica is not in sync, to the high
+    watermark that it knows itself."""
+    is_in_sync: bool = True
+    records: int = 0
+    """Number of records of the load."""
+    end_offset: int = -1
+    """Exclusive end of the part that was read; -1 if nothing was read."""
+    problem: str = ""
+    """Why it was not read to its end; "" if it was."""
+
+
+class _BatchHeaders:
+    """The headers of all batches of a replica, to compare other replicas with."""
+
+    __slots__ = ("base", "crc", "epoch", "last")
+
+    def __init__(self) -> None:
+        self.base = array("q")
+        self.last = array("q")
+        self.epoch = array("i")
+        self.crc = array("Q")
+
+    def add(self, batch: Batch) -> None:
+        self.base.append(batch.base_offset)
+        self.last.append(batch.last_offset)
+        self.epoch.append(batch.leader_epoch)
+        self.crc.append(batch.crc)
+
+    def differs(self, number: int, batch: Batch) -> bool:
+        return (
+            number >= len(self.base)
+            or self.base[number] != batch.base_offset
+            or self.last[number] != batch.last_offset
+            or self.epoch[number] != batch.leader_epoch
+            or self.crc[number] != batch.crc
+        )
+
+
+class Judge:
+    def __init__(self, workload: Workload, streams: list[Stream], acks: int) -> None:
+        self.verdict = Verdict()
+        self.flags: dict[int, bytearray] = {}
+        """For each sent record, by stream: LOST, DUPLICATED and REORDERED, on any replica."""
+        self._workload = workload
+        self._streams = streams
+        self._acks = acks
+
+    def partition(
+        self,
+        tp: TopicPartition,
+        begin_offset: int,
+        log_start_offset: int,
+        replicas: list[Replica],
+        seen: Seen | None = None,
+        *,
+        is_drained: bool = False,
+    ) -> Sequence[int]:
+        """Check one partition, and return the token at each offset from `begin_offset` on, which is
+        its end before the load. `is_drained`: the readers have reached the end, so a record that
+        they did not receive is an anomaly."""
+        case = _Partition(self, tp, begin_offset, log_start_offset)
+        in_order = sorted(replicas, key=lambda each: (not each.is_in_sync, each.broker))
+        for replica in in_order:
+            case.read_replica(replica)
+        case.check_equal_replicas()
+        if seen is not None:
+            case.check_polls(seen, is_drained=is_drained)
+        case.close()
+        self.flags |= case.flags
+        return case.held or ()
+
+
+def check_jumps(verdict: Verdict, workload: Workload, tp: TopicPartition, seen: Seen) -> None:
+    """Check that no reader went back, and that each offset has always had the same record."""
+    for jump in seen.backwards:
+        text = f"{jump.reader} received {tp}@{jump.offset} after {tp}@{jump.expected - 1}"
+        verdict.add("nonmonotonic-poll", text, Place(tp.partition, jump.offset))
+    for offset, *tokens in seen.changed:
+        text = f"{tp}@{offset}: readers received {', and '.join(map(workload.describe, tokens))}"
+        verdict.add("inconsistent-offsets", text, Place(tp.partition, offset))
+
+
+class _Partition:
+    """Checks one partition."""
+
+    def __init__(
+        self, judge: Judge, tp: TopicPartition, begin_offset: int, log_start_offset: int
+    ) -> None:
+        self.verdict = judge.verdict
+        self.workload = judge._workload
+        self.acks = judge._acks
+        self.tp = tp
+        self.begin = begin_offset
+        self.log_start = log_start_offset
+        self.streams = {
+            stream: judge._streams[stream]
+            for stream in range(tp.partition, self.workload.streams, self.workload.partitions)
+        }
+        self.flags = {stream: bytearray(len(sends)) for stream, sends in self.streams.items()}
+        """The part of `Judge.flags` for this partition."""
+        self.held: array[int] | None = None
+        """Tokens of the first replica that could be read, by offset from `begin` on."""
+        self.headers = _BatchHeaders()
+        """Of the same replica."""
+        self.first_broker = -1
+        self.equal: list[int] = []
+        """In-sync replicas that are identical to the first one, which is one of them."""
+        self.has_diverged = False
+        """Whether replicas in sync differ, so that an anomaly may be on some of them only."""
+        self.is_counted = False
+        """Whether a replica has been checked already. `unknown_written` and `expired` are counted
+        with the first one only."""
+
+    # --- reading
+
+    def read_replica(self, replica: Replica) -> None:
+        is_first = self.held is None
+        held: array[int] = array("q")
+        headers = _BatchHeaders()
+        difference: tuple[int, str] | None = None
+        number = 0
+        try:
+            for batch in replica.batches:
+                if batch.last_offset < self.log_start:
+                    continue
+                replica.end_offset = batch.last_offset + 1
+                if is_first:
+                    headers.add(batch)
+                    self._read_tokens(held, batch)
+                    continue
+                assert self.held is not None
+                if difference is None and not self.equal and number == len(self.headers.base):
+                    # No replica is in sync, so each may end at another offset. The longest one
+                    # becomes the one to compare with.
+                    self.headers.add(batch)
+                    self._read_tokens(self.held, batch)
+                elif difference is None and self.headers.differs(number, batch):
+                    difference = batch.base_offset, "has another batch there"
+                    held = self.held[: max(batch.base_offset - self.begin, 0)]
+                if difference is not None:
+                    self._read_tokens(held, batch)
+                number += 1
+        except CorruptLogError as error:
+            replica.problem = str(error)
+            text = f"{self.tp} on broker {replica.broker}: {error}"
+            place = Place(self.tp.partition, replica.end_offset, (replica.broker,))
+            self.verdict.add("corrupt-log", text, place)
+        except Unreadable as error:
+            replica.problem = str(error)
+            return
+        if is_first:
+            self.held, self.headers, self.first_broker = held, headers, replica.broker
+        elif difference is None and replica.is_in_sync and number < len(self.headers.base):
+            difference = self.headers.base[number], "ends there"
+            assert self.held is not None
+            held = self.held[: max(difference[0] - self.begin, 0)]
+        if difference is not None:
+            at, how = difference
+            text = (
+                f"{self.tp}: the logs of brokers {self.first_broker} and {replica.broker}"
+                f" differ, first at offset {at}: that of broker {replica.broker} {how}"
+            )
+            place = Place(self.tp.partition, at, (self.first_broker, replica.broker))
+            self.verdict.add("diverged-logs", text, place)
+            replica.records = self._records(held)
+            if replica.is_in_sync:
+                self.has_diverged = True
+                self._check_writes(held, [replica.broker])
+            return
+        assert self.held is not None
+        replica.records = self._records(self.held[: max(replica.end_offset - self.begin, 0)])
+        if replica.is_in_sync:
+            self.equal.append(replica.broker)
+
+    def check_equal_replicas(self) -> None:
+        if self.held is not None and self.equal:
+            self._check_writes(self.held, self.equal)
+
+    def _read_tokens(self, held: array[int], batch: Batch) -> None:
+        """Add the token of each record of the batch to `held`."""
+        if batch.last_offset < self.begin:
+            return
+        token, begin = self.workload.token, self.begin
+        try:
+            records = read_records(batch.read())
+        except Exception as error:
+            raise CorruptLogError(f"the batch at offset {batch.base_offset}: {error}") from None
+        for record in records:
+            index = record.offset - begin
+            if index < 0:
+                continue
+            if index > len(held):
+                held.extend([EMPTY] * (index - len(held)))
+            if index == len(held):
+                held.append(token(record.value))
+
+    def _records(self, held: array[int]) -> int:
+        return len(held) - held.count(EMPTY) - held.count(OTHER)
+
+    # --- sent records
+
+    def _check_writes(self, held: array[int], brokers: list[int]) -> None:
+        here = Place(self.tp.partition, brokers=tuple(brokers) if self.has_diverged else ())
+        plural = "s" if len(brokers) > 1 else ""
+        where = f"{self.tp} on broker{plural} {', '.join(map(str, brokers))}"
+        offsets = {stream: array("q", [-1]) * len(sends) for stream, sends in self.streams.items()}
+        for offset, token in enumerate(held, self.begin):
+            if token >= 0:
+                stream, sequence = stream_of(token), sequence_of(token)
+                found = offsets.get(stream)
+                if found is not None and sequence < len(found):
+                    if found[sequence] < 0:
+                        found[sequence] = offset
+                    else:
+                        self._add_duplicate(where, here, token, found[sequence], offset)
+                    continue
+            elif token != FOREIGN:
+                continue
+            text = f"{where}: {self.workload.describe(token)} at offset {offset}"
+            self.verdict.add("foreign-write", text, here.at(offset))
+        for stream, found in offsets.items():
+            self._check_stream(where, here, stream, found, held)
+        self.is_counted = True
+
+    def _add_duplicate(self, where: str, here: Place, token: int, first: int, again: int) -> None:
+        stream, sequence = stream_of(token), sequence_of(token)
+        self.flags[stream][sequence] |= DUPLICATED
+        at_ms = self.streams[stream].settled_ms[sequence]
+        text = f"{where}: {self.workload.describe(token)} at offsets {first} and {again}"
+        self.verdict.add("duplicate", text, here.at(again, at_ms, first))
+
+    def _check_stream(
+        self, where: str, here: Place, stream: int, offsets: array[int], held: array[int]
+    ) -> None:
+        """Check the records of a stream. `offsets` has the first offset of each; -1 if missing."""
+        sends = self.streams[stream]
+        flags = self.flags[stream]
+        last = -1
+        key = self.workload.key(stream).decode()
+
+        def add(name: str, offset: int, what: str) -> None:
+            """Add an anomaly of the record at which the loop stands."""
+            text = f"{where}: record {sequence} of key {key} {what}"
+            self.verdict.add(name, text, here.at(offset, sends.settled_ms[sequence]))
+
+        for sequence, (outcome, acked_at, at) in enumerate(
+            zip(sends.outcomes, sends.offsets, offsets, strict=True)
+        ):
+            if outcome != OK:
+                if at >= 0 and outcome == FAIL:
+                    add("phantom-write", at, f"was refused, but is at offset {at}")
+                elif at >= 0 and not self.is_counted:
+                    self.verdict.unknown_written += 1
+            elif at < 0 and self._is_expired(acked_at):
+                self.verdict.expired += not self.is_counted
+            elif at < 0:
+                flags[sequence] |= LOST
+                how = "sent" if self.acks == 0 else "acknowledged"
+                how += f" with offset {acked_at}" if acked_at >= 0 else ""
+                add("lost-write", acked_at, f"was {how}, but is missing")
+            else:
+                if at < last:
+                    flags[sequence] |= REORDERED
+                    add("reordering", at, f"at offset {at}, but the one before it at offset {last}")
+                last = max(last, at)
+                # With acks=1, a new leader may give the offset of an acknowledged record to another
+                # one. If a producer is not idempotent, the acknowledgement may have the offset of
+                # the second copy of a duplicate.
+                if self.acks == -1 and acked_at >= 0 and acked_at != at:
+                    index = acked_at - self.begin
+                    if not 0 <= index < len(held) or held[index] != token_of(stream, sequence):
+                        what = f"acknowledged with offset {acked_at}, but is at {at}"
+                        add("inconsistent-offsets", at, what)
+
+    def _is_expired(self, acked_at: int) -> bool:
+        """Whether retention may have deleted a record that was acknowledged with this offset."""
+        return acked_at < self.log_start if acked_at >= 0 else self.log_start > self.begin
+
+    # --- received records
+
+    def check_polls(self, seen: Seen, *, is_drained: bool) -> None:
+        describe = self.workload.describe
+
+        def add(name: str, offset: int, text: str) -> None:
+            self.verdict.add(name, text, Place(self.tp.partition, offset))
+
+        check_jumps(self.verdict, self.workload, self.tp, seen)
+        held = self.held
+        if held is None:
+            return
+        for note in seen.gaps:
+            first = max(note.expected, self.begin, self.log_start)
+            for offset in range(first, min(note.offset, self.begin + len(held))):
+                if held[offset - self.begin] != EMPTY:
+                    add("poll-skip", offset, f"{note.reader} did not receive {self.tp}@{offset}")
+        skipped = max(self.log_start - self.begin, 0)
+        # A replica that is not in sync may end before records that readers received from others.
+        end = max(len(held), len(seen.tokens)) if self.equal else len(held)
+        for index in range(skipped, end):
+            there = held[index] if index < len(held) else EMPTY
+            received = seen.tokens[index] if index < len(seen.tokens) else EMPTY
+            if there == received:
+                continue
+            offset = index + self.begin
+            if received != EMPTY:
+                text = (
+                    f"{self.tp}@{offset}: readers received {describe(received)}, but broker"
+                    f" {self.first_broker} has {describe(there)}"
+                )
+                add("inconsistent-offsets", offset, text)
+            elif is_drained and not seen.is_cut and there >= 0:
+                text = f"{describe(there)} at {self.tp}@{offset} was received by no reader"
+                add("unseen", offset, text)
+
+    def close(self) -> None:
+        for flags in self.flags.values():
+            for flag in flags.translate(None, b"\0"):
+                self.verdict.lost += bool(flag & LOST)
+                self.verdict.duplicated += bool(flag & DUPLICATED)
+                self.verdict.reordered += bool(flag & REORDERED)

@@ -1,0 +1,175 @@
+"""Reads the record batches of a single replica, from its files or from its broker.
+
+    from_files    <log directory>/<topic>-<partition>/*.log, in Kafka's layout
+    from_broker   Fetch requests to the broker of the replica. Kafka lets consumers read from
+                  followers (KIP-392) if the request has version 11 or higher.
+
+Both read up to an exclusive end offset, and check the CRC of each batch. `from_files` also checks
+that there are no gaps between offsets.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import Admin
+from kcluster.client_core.batch_reader import (
+    Fetched,
+    FetchPosition,
+    PartitionFetch,
+    fetch,
+)
+from kcluster.core.log.scan import checked_batches
+from kcluster.core.turn import Volume
+from kcluster.errors import ApiError, CorruptLogError, ErrorCode
+from kcluster.tools.chaos.load.topic import AGAIN_S
+from kcluster.wire.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records import Buffer
+
+FETCH_MS: Final = 10_000
+BEHIND_S: Final = 15.0
+"""How long a broker may return no new records before its replica counts as unreadable. A follower
+learns of a new high watermark with a delay."""
+
+REFUSALS: Final = {
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.REPLICA_NOT_AVAILABLE,
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode.UNSUPPORTED_VERSION,
+}
+"""With these errors, a broker says that it does not serve a replica to this consumer."""
+
+
+class Unreadable(Exception):
+    """A replica cannot be read; the message says why."""
+
+
+class Batch(NamedTuple):
+    base_offset: int
+    last_offset: int
+    """Offset of the last record."""
+    leader_epoch: int
+    crc: int
+    """The CRC covers the whole content, so two batches with these four values are identical."""
+    read: Callable[[], Buffer]
+    """Reads the bytes of the batch."""
+
+
+# --- files ----------------------------------------------------------------------------------
+
+
+class _Segment:
+    """One open segment file. It implements `core.turn.Files`, which `checked_batches` needs."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+
+    def __del__(self) -> None:
+        os.close(self._fd)
+
+    def read(self, path: str, position: int, size: int) -> bytes:
+        return os.pread(self._fd, size, position)
+
+    def size(self, path: str) -> int:
+        return os.fstat(self._fd).st_size
+
+    def list(self, directory: str) -> list[str]:
+        return [self._path.name]
+
+    def volume(self) -> Volume:
+        return Volume(str(self._path), -1, -1)
+
+
+def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
+    """Yields the batches in a partition's directory that begin below `end_offset`, or all if it is
+    None. Nothing if the directory is missing. CorruptLogError at the first damaged batch."""
+    expected = -1
+    for path in sorted(directory.glob("*.log")):
+        if not path.stem.isdecimal():
+            continue
+        base_offset = int(path.stem)
+        if end_offset is not None and base_offset >= end_offset:
+            return
+        if expected not in (-1, base_offset):
+            raise CorruptLogError(f"{path}: the segment before it ends at {expected}")
+        try:
+            segment = _Segment(path)
+        except FileNotFoundError:
+            continue  # retention has just deleted it
+        expected = base_offset
+        span = 0, segment.size("")
+        for position, header in checked_batches(segment, str(path), span, base_offset):
+            expected = last_offset_of(header) + 1
+
+            def read(
+                segment: _Segment = segment,
+                position: int = position,
+                size: int = size_of(header),
+            ) -> Buffer:
+                return segment.read("", position, size)
+
+            yield Batch(
+                header[Field.BASE_OFFSET],
+                expected - 1,
+                header[Field.LEADER_EPOCH],
+                header[Field.CRC],
+                read,
+            )
+            # The broker may be writing the next batch at this moment, so it is not read.
+            if end_offset is not None and expected >= end_offset:
+                return
+
+
+# --- Fetch ----------------------------------------------------------------------------------
+
+
+def from_broker(
+    admin: Admin,
+    broker: int,
+    tp: TopicPartition,
+    begin_offset: int,
+    end_offset: int,
+    behind_s: float = BEHIND_S,
+) -> Iterator[Batch]:
+    """Yields the batches of a broker's replica, which may be a follower. Unreadable if the broker
+    refuses, or returns no new records for `behind_s`."""
+    offset = begin_offset
+    deadline = time.monotonic() + behind_s
+    while offset < end_offset:
+        wanted = PartitionFetch(broker, FetchPosition(tp, offset))
+        try:
+            [fetched] = admin.do(fetch([wanted], FETCH_MS))
+        except ApiError as error:
+            fetched = Fetched(error=error.code)
+        for batch in fetched.batches:
+            header = batch.header
+            if not batch.is_intact:
+                raise CorruptLogError(
+                    f"broker {broker} returned a batch with a wrong CRC: {tp}, offset"
+                    f" {header.base_offset}"
+                )
+            read = batch.data.toreadonly
+            yield Batch(
+                header.base_offset, header.last_offset, header.leader_epoch, header.crc, read
+            )
+            offset = header.last_offset + 1
+            if offset >= end_offset:
+                return
+        code = fetched.error
+        if fetched.unreadable:
+            why = f"{fetched.unreadable.name} at offset {offset}"
+            raise CorruptLogError(f"broker {broker} returned damaged batches of {tp}: {why}")
+        if fetched.batches:
+            deadline = time.monotonic() + behind_s
+        elif code in REFUSALS:
+            raise Unreadable(f"the broker does not serve this replica to consumers ({code.name})")
+        elif time.monotonic() > deadline:
+            raise Unreadable(f"broker {broker} returned {tp} only up to {offset} ({code.name})")
+        else:
+            time.sleep(AGAIN_S)

@@ -1,0 +1,92 @@
+"""Compares the records in the log with what the members of a share group have seen.
+
+    delivered-after-accept   a fetch that was sent after the confirmation of an acceptance, or
+                             that carried this acceptance, has returned the record (SHR-2)
+    delivered-too-often      the delivery count of a record was above the limit
+    archived-early           the group's start offset has passed a record that no member has
+                             accepted, and that cannot have reached the limit (SHR-3)
+
+A delivery counts at the broker also when its response is lost, and no member knows which records a
+lost response had. So a record is only `archived-early` if it lacks more deliveries than its
+partition had fetches without a response. `ShareCounts` has the cases that cannot be decided.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from kcluster.tools.chaos.judges.findings import WORDS
+from kcluster.tools.chaos.judges.verdict import Place, Verdict
+from kcluster.tools.chaos.load.deliveries import Deliveries, PartitionDeliveries
+from kcluster.tools.chaos.load.workload import sequence_of
+from kcluster.tools.chaos.reports.report import ShareCounts
+
+RELEASED_ONCE: Final = 50
+"""One of so many records is released at its first delivery."""
+RELEASED_ALWAYS: Final = 500
+"""One of so many records is released at each delivery, so that it reaches the limit."""
+
+
+def is_always_released(token: int) -> bool:
+    return token >= 0 and sequence_of(token) % RELEASED_ALWAYS == 7
+
+
+def is_released(token: int, delivery_count: int) -> bool:
+    """Whether a member releases this delivery of a record. It accepts all others."""
+    is_once = token >= 0 and sequence_of(token) % RELEASED_ONCE == 3
+    return (is_once and delivery_count == 1) or is_always_released(token)
+
+
+class Log(NamedTuple):
+    """A partition at the end of the load."""
+
+    tokens: Sequence[int]
+    """By offset, from the beginning of the load on. With transactions, only committed records."""
+    log_start_offset: int
+    start_offset: int
+    """That of the group."""
+
+
+def check(
+    verdict: Verdict, topic: str, deliveries: Deliveries, logs: Sequence[Log], limit: int
+) -> ShareCounts:
+    """Add the anomalies to `verdict`, and count the records by their outcome. `limit` is the
+    group's delivery limit."""
+    outcomes: Counter[str] = Counter()
+
+    def add(name: str, partition: int, offset: int) -> None:
+        verdict.add(name, f"{topic}-{partition}@{offset} {WORDS[name]}", Place(partition, offset))
+
+    for partition, (own, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
+        begin = own.begin_offset
+        kept = own.indexes(max(log.log_start_offset, begin), begin + len(log.tokens) - 1)
+        for index, count in enumerate(own.counts):
+            if own.came_again[index]:
+                add("delivered-after-accept", partition, begin + index)
+            if count > limit:
+                add("delivered-too-often", partition, begin + index)
+        for index in kept:
+            if log.tokens[index] >= 0:
+                if outcome := _outcome(own, log, index, limit):
+                    outcomes[outcome] += 1
+                else:
+                    add("archived-early", partition, begin + index)
+    return ShareCounts(limit, **outcomes)
+
+
+def _outcome(own: PartitionDeliveries, log: Log, index: int, limit: int) -> str | None:
+    """The field of `ShareCounts` that counts this record; None if it was archived early."""
+    if own.confirmed[index]:
+        return "accepted"
+    if own.begin_offset + index >= log.start_offset:
+        return "unfinished"
+    if own.acceptances[index]:
+        return "probably_accepted"
+    count = own.counts[index]
+    if count >= limit:
+        return "archived"
+    if count + own.unanswered < limit:
+        return None
+    return "probably_archived" if count and is_always_released(log.tokens[index]) else "unexplained"

@@ -1,0 +1,181 @@
+"""Compares the transactions of a load with what consumers with read_committed received.
+
+    writers --> History: the outcome of each transaction, and which records it has
+    readers --> Seen:    the records that were received
+                         both --> `check` --> anomalies, by name
+
+The names of the anomalies are those in `judge`, and these two:
+
+    aborted-read      a record of an aborted transaction was received (TXN-4)
+    partial-commit    only some records of a transaction can be read (TXN-1)
+
+A committed record that nobody received is `unseen`, and counts as lost: its transaction was decided
+otherwise somewhere (TXN-2), or consumers skip records that they should get.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from kcluster.basics.model import TopicPartition
+from kcluster.check.anomalies import EXAMPLES_MAX
+from kcluster.tools.chaos.judges.records import LOST, check_jumps
+from kcluster.tools.chaos.judges.verdict import Place, Verdict
+from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.workload import Workload, sequence_of, stream_of, token_of
+from kcluster.tools.chaos.reports.report import TransactionCounts
+
+ABORTED = 2
+"""An outcome of a transaction, besides OK (committed) and UNKNOWN."""
+
+OUTCOMES = {OK: "committed", ABORTED: "aborted", UNKNOWN: "of unknown outcome"}
+
+
+class History:
+    """The transactions of one writer, numbered from 0."""
+
+    def __init__(self, partitions: int) -> None:
+        self.outcomes = bytearray()
+        self.transactions = [array("I") for _ in range(partitions)]
+        """By partition: the transaction of each record, by its sequence number."""
+
+    def begin(self) -> int:
+        """Add a transaction, whose outcome is unknown for now, and return its number."""
+        self.outcomes.append(UNKNOWN)
+        return len(self.outcomes) - 1
+
+    def send(self, partition: int) -> None:
+        """Add a record to the last transaction."""
+        self.transactions[partition].append(len(self.outcomes) - 1)
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """What consumers received."""
+
+    who: str
+    """Who they are, for messages."""
+    seen: Sequence[Seen]
+    """By partition."""
+    is_drained: bool
+    """Whether they have read up to the high watermark, so that a missing record is an anomaly."""
+
+
+def check(
+    verdict: Verdict,
+    workload: Workload,
+    histories: Sequence[History],
+    readings: Sequence[Reading],
+    log_starts: Sequence[int],
+    flags: Mapping[int, bytearray],
+) -> None:
+    """Add the anomalies to `verdict`. `log_starts` has the log start offset of each partition, and
+    `flags` what is known about each record; see `Judge.flags`."""
+    lost: set[int] = set()
+    for reading in readings:
+        case = _Reading(verdict, workload, histories, reading)
+        case.check_records()
+        if reading.is_drained:
+            kept = [
+                partition
+                for partition, seen in enumerate(reading.seen)
+                if log_starts[partition] <= seen.begin_offset and not seen.is_cut
+            ]
+            lost |= case.find_missing(kept)
+    verdict.lost += sum(
+        not flags[stream_of(token)][sequence_of(token)] & LOST
+        for token in lost
+        if stream_of(token) in flags
+    )
+
+
+class _Reading:
+    """Checks one reading."""
+
+    def __init__(
+        self, verdict: Verdict, workload: Workload, histories: Sequence[History], reading: Reading
+    ) -> None:
+        self._verdict = verdict
+        self._workload = workload
+        self._histories = histories
+        self._reading = reading
+        self._received = {
+            workload.stream(writer, partition): bytearray(len(sequences))
+            for writer, history in enumerate(histories)
+            for partition, sequences in enumerate(history.transactions)
+        }
+        """For each sent record, by stream: 1 if it was received."""
+
+    def check_records(self) -> None:
+        """Check each received record on its own."""
+        workload, who = self._workload, self._reading.who
+        for partition, seen in enumerate(self._reading.seen):
+            tp = TopicPartition(workload.topic, partition)
+            check_jumps(self._verdict, workload, tp, seen)
+            for offset, token in enumerate(seen.tokens, seen.begin_offset):
+                if token < 0:
+                    continue
+                stream, sequence = stream_of(token), sequence_of(token)
+                received = self._received[stream]
+                if sequence >= len(received):
+                    name, why = "foreign-write", "which was never sent"
+                else:
+                    received[sequence] = 1
+                    writer = stream // workload.partitions
+                    number = self._histories[writer].transactions[partition][sequence]
+                    if self._histories[writer].outcomes[number] != ABORTED:
+                        continue
+                    name = "aborted-read"
+                    why = f"but transaction {number} of writer-{writer} was aborted"
+                text = f"{who} received {workload.describe(token)} at {tp}@{offset}, {why}"
+                self._verdict.add(name, text, Place(partition, offset))
+
+    def find_missing(self, partitions: Sequence[int]) -> set[int]:
+        """Check that each transaction was received in full, or not at all if it is not known to be
+        committed. Returns the tokens of committed records that are missing."""
+        missing: set[int] = set()
+        for writer, history in enumerate(self._histories):
+            visible, hidden = bytearray(len(history.outcomes)), bytearray(len(history.outcomes))
+            for partition in partitions:
+                stream = self._workload.stream(writer, partition)
+                for sequence, (number, is_received) in enumerate(
+                    zip(history.transactions[partition], self._received[stream], strict=True)
+                ):
+                    (visible if is_received else hidden)[number] = 1
+                    if not is_received and history.outcomes[number] == OK:
+                        token = token_of(stream, sequence)
+                        missing.add(token)
+                        text = (
+                            f"{self._workload.describe(token)} was committed, but"
+                            f" {self._reading.who} did not receive it"
+                        )
+                        self._verdict.add("unseen", text, Place(partition))
+            for number, outcome in enumerate(history.outcomes):
+                if outcome != ABORTED and visible[number] and hidden[number]:
+                    # A description reads the whole history, so only the examples get one.
+                    count = self._verdict.anomalies.counts.get("partial-commit", 0)
+                    text = self._describe(writer, number) if count < EXAMPLES_MAX else ""
+                    self._verdict.add("partial-commit", text)
+        return missing
+
+    def _describe(self, writer: int, number: int) -> str:
+        """How many records of a transaction were received in each partition."""
+        history, parts = self._histories[writer], []
+        for partition, transactions in enumerate(history.transactions):
+            received = self._received[self._workload.stream(writer, partition)]
+            own = [received[each] for each, of in enumerate(transactions) if of == number]
+            if own:
+                parts.append(f"{sum(own)} of {len(own)} in {self._workload.topic}-{partition}")
+        outcome = OUTCOMES[history.outcomes[number]]
+        return (
+            f"transaction {number} of writer-{writer}, which is {outcome}: {self._reading.who}"
+            f" received {', '.join(parts)}"
+        )
+
+
+def counts(histories: Sequence[History]) -> TransactionCounts:
+    outcomes = b"".join(each.outcomes for each in histories)
+    return TransactionCounts(*(outcomes.count(each) for each in (OK, ABORTED, UNKNOWN)))

@@ -1,0 +1,151 @@
+"""Kills the leader of a partition while it has records that no follower has copied.
+
+    drop the leader's pushes, and pause the followers --> the leader alone writes --> kill it
+        --> a follower leads
+        --> the old leader starts again, and cuts its log where the new leader's log ended
+
+A producer with acks=1 got a confirmation for the records that are cut, as their leader had written
+them. With acks=all it would have waited for the followers.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from signal import SIGKILL
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.cluster.roles import find_partition, leader_of
+from kcluster.config import Settings
+from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
+from kcluster.errors import Unhealthy
+from kcluster.observe.event_traces import trace_of
+from kcluster.supervisor_client.find import connect
+from kcluster.wire import control as c
+from kcluster.wire.events import ClusterEvent
+
+AHEAD_MS: Final = 1_000
+"""How long the followers are paused before the kill, unless the session timeout is short."""
+
+RESTART_MS: Final = 3_000
+
+PATIENCE_MS: Final = 200
+
+
+class KilledAhead(msgspec.Struct):
+    """What has happened. -1 stands for what was not seen in time."""
+
+    topic: str
+    partition: int
+    killed: int
+    """The broker that led the partition."""
+    paused: list[int]
+    """Its followers."""
+    leader: int = -1
+    """The next leader."""
+    log_end_offset: int = -1
+    """Where its log ended when it began to lead."""
+    lost: int = -1
+    """How many records the old leader has cut when it was back."""
+    recovered_end_offset: int = -1
+    """Where the log of the old leader ended when it started again."""
+
+    @property
+    def texts(self) -> list[str]:
+        """What has happened, with a sentence for each step that was seen."""
+        tp, killed = TopicPartition(self.topic, self.partition), f"broker {self.killed}"
+        others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {_and(self.paused)}"
+        texts = [f"{killed}, which led {tp}, was killed while {others} did not copy from it"]
+        if self.leader >= 0:
+            texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")
+        if self.lost > 0:
+            records = counted(self.lost, "record")
+            texts.append(f"{killed} is back, and has cut {records} that only it had")
+            texts.append("with acks=1 they were confirmed before the kill, and are lost; with"
+                         " acks=all they were not confirmed")  # fmt: skip
+        elif self.lost == 0 and self.leader == self.killed:
+            texts[1:] = [f"{killed} leads again, as no follower could take over; nothing is lost"]
+        elif self.lost == 0:
+            texts.append(f"{killed} is back, and nothing is lost: it had no record that broker"
+                         f" {self.leader} lacked")  # fmt: skip
+            texts.append(f"records are lost only if a producer writes to {tp} during the pause")
+        return texts
+
+
+def kill_leader_ahead(
+    cluster: str,
+    partition: str | TopicPartition,
+    restart_after_ms: int = RESTART_MS,
+    timeout_ms: int = 30_000,
+    on_step: Callable[[KilledAhead], None] = lambda happened: None,
+) -> KilledAhead:
+    """Pause the followers of a partition for a second, kill its leader, and let the followers go
+    on. The old leader starts again after `restart_after_ms`. Returns when it has compared its log
+    with that of the new leader.
+
+    `on_step` is called after the kill, and with each further step. Raises Unhealthy when the
+    partition has no leader or no in-sync follower."""
+    deadline = time.monotonic() + timeout_ms / 1000
+    with ProcessConnections.to(cluster) as connections, connect(cluster) as follower:
+        control, image = connections.control, connections.image()
+        tp, state = find_partition(partition, image)
+        leader, running = leader_of(tp, image), connections.ids_in("running")
+        followers = sorted(id for id in state.replicas if id != leader and id in running)
+        if not set(followers) & set(state.isr):
+            raise Unhealthy(
+                f"{tp} has no follower that is in sync, so nobody could take over",
+                f"replicas: {list(state.replicas)}, in sync: {list(state.isr)}",
+                "kcluster status --wait-healthy",
+            )
+        # A paused broker is fenced when its last heartbeat is older than the session timeout. It
+        # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.
+        session_ms = Settings(control.describe().options).int("broker.session.timeout.ms")
+        ahead_ms = min(AHEAD_MS, session_ms // 3)
+        events = follower.follow(-1, PATIENCE_MS)
+        next(events)
+        kill = c.Kill([leader], SIGKILL, restart_after_ms, paused=followers, paused_ms=ahead_ms)
+        control.command(kill)
+        happened = KilledAhead(*tp, leader, followers)
+        on_step(happened)
+        for event in _events_of(events, tp, deadline):
+            if _is_step(happened, event, state.leader_epoch):
+                on_step(happened)
+            if happened.lost >= 0:
+                break
+        return happened
+
+
+def _events_of(
+    events: Iterator[list[ClusterEvent]], tp: TopicPartition, deadline: float
+) -> Iterator[ClusterEvent]:
+    for batch in events:
+        yield from (event for event in batch if (event.topic, event.partition) == tp)
+        if time.monotonic() > deadline:
+            return
+
+
+def _is_step(happened: KilledAhead, event: ClusterEvent, epoch_before: int) -> bool:
+    """Add what this event says. Returns whether it is a step."""
+    match trace := trace_of(event):
+        case BecameLeader() if happened.leader < 0 and trace.leader_epoch > epoch_before:
+            happened.leader, happened.log_end_offset = event.process, trace.log_end_offset
+        case Truncated() if event.process == happened.killed:
+            happened.lost = trace.from_offset - trace.to_offset
+        case LogRecovered() if event.process == happened.killed:
+            happened.recovered_end_offset = trace.log_end_offset
+            return False
+        case IsrExpanded() if happened.leader >= 0 and happened.killed in trace.isr:
+            # Another process reports this, so it may arrive before the truncation.
+            happened.lost = max(0, happened.recovered_end_offset - happened.log_end_offset)
+        case _:
+            return False
+    return True
+
+
+def _and(ids: Sequence[int]) -> str:
+    *first, last = map(str, ids)
+    return f"{', '.join(first)} and {last}" if first else last

@@ -1,0 +1,171 @@
+"""The outcome of every sent record, in 13 bytes each, and the figures of a whole load.
+
+There are three outcomes. OK: the record was acknowledged. FAIL: it was refused, and is certainly
+not in the log. UNKNOWN: it may be in the log. With acks=0 there are no acknowledgements, and OK
+only means that the record was written to a connection.
+
+Each `Stream` belongs to one writer thread. All threads share the `Meter`.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from array import array
+from collections.abc import Iterable
+from typing import Final
+
+from kcluster.tools.chaos.load.latencies import Latencies, bucket_of
+from kcluster.tools.chaos.load.samples import Sampler
+from kcluster.tools.chaos.load.waits import ReaderWaits, Waits
+
+UNKNOWN: Final = 0
+OK: Final = 1
+FAIL: Final = 2
+
+AT_MS_MAX: Final = (1 << 32) - 1
+"""Highest time that a `Stream` can store: 49 days after the beginning of a load."""
+
+CONNECTING_MS: Final = 1_000
+"""The first records of a partition wait while the client connects and gets its producer id. That is
+no gap if they are acknowledged within this time after the beginning."""
+
+
+class Stream:
+    """The records sent with one key, by their sequence numbers from 0."""
+
+    __slots__ = ("offsets", "outcomes", "settled_ms")
+
+    def __init__(self) -> None:
+        self.outcomes = bytearray()
+        self.offsets = array("q")
+        """The offset in the acknowledgement; -1 if there was none."""
+        self.settled_ms = array("I")
+        """When the outcome was set, in ms since the beginning of the load; 0 if it was not."""
+
+    def __len__(self) -> int:
+        return len(self.outcomes)
+
+    def send(self) -> int:
+        """Add a record, whose outcome is unknown for now, and return its sequence number."""
+        self.outcomes.append(UNKNOWN)
+        self.offsets.append(-1)
+        self.settled_ms.append(0)
+        return len(self.outcomes) - 1
+
+    def settle(
+        self, first: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
+    ) -> None:
+        """Set the outcome of `count` records from the sequence number `first` on."""
+        self.outcomes[first : first + count] = bytes([outcome]) * count
+        self.settled_ms[first : first + count] = array("I", [at_ms]) * count
+        if base_offset >= 0:
+            self.offsets[first : first + count] = array(
+                "q", range(base_offset, base_offset + count)
+            )
+
+
+class Meter:
+    """Counts and latencies of all writers and readers of a load."""
+
+    def __init__(self, partitions: int) -> None:
+        self.sent = 0
+        self.acknowledged = 0
+        self.failed = 0
+        self.unknown = 0
+        """Records that were given up without an answer. Records in flight are not included."""
+        self.polled = 0
+        self.errors: dict[str, int] = {}
+        """Number of records that were not acknowledged, by error."""
+        self.latencies = Latencies()
+        self.longest_gap_ns = 0
+        self.longest_partition_gap_ns = 0
+        self.begun_ns = 0
+        """By the monotonic clock."""
+        self.begun_ms = 0
+        """The same moment by the wall clock, in ms since 1970."""
+        self.writer_waits = Waits()
+        self.reader_waits = ReaderWaits(partitions)
+        self.sampler = Sampler()
+        self._recent = Latencies()
+        self._acknowledged_ns = 0
+        self._partition_ns = [0] * partitions
+        self._lock = threading.Lock()
+
+    def begin(self) -> None:
+        """The writing begins now."""
+        self.begun_ns, self.begun_ms = time.monotonic_ns(), time.time_ns() // 1_000_000
+
+    def at_ms(self, at_ns: int) -> int:
+        """A time of the monotonic clock in ms since the beginning, up to AT_MS_MAX."""
+        return min(max(at_ns - self.begun_ns, 0) // 1_000_000, AT_MS_MAX)
+
+    def sending(self, count: int) -> None:
+        with self._lock:
+            self.sent += count
+
+    def acknowledge(
+        self, partition: int, runs: list[tuple[int, int]], now_ns: int, end_offset: int = -1
+    ) -> None:
+        """Count acknowledged records. `runs` has (time of sending in ns, number of records), the
+        oldest first. `end_offset` is the offset after the last one; -1 if it is not known."""
+        now_ms = self.at_ms(now_ns)
+        with self._lock:
+            sample = self.sampler.latencies(now_ms)
+            for sent_ns, count in runs:
+                self.acknowledged += count
+                bucket = bucket_of(now_ns - sent_ns)
+                for latencies in (self.latencies, self._recent, sample):
+                    latencies.add_to(bucket, count)
+            if end_offset >= 0:
+                self.reader_waits.acknowledged(partition, end_offset, now_ms)
+            if self._partition_ns[partition] or now_ms >= CONNECTING_MS:
+                self._close_gaps(partition, runs[0][0], now_ns)
+            self._acknowledged_ns = self._partition_ns[partition] = now_ns
+
+    def waited(self, partition: int, since_ns: int, now_ns: int) -> None:
+        """Count the time since `since_ns` as a gap: the writer has ended, and the records that it
+        sent then were never acknowledged."""
+        with self._lock:
+            self._close_gaps(partition, since_ns, now_ns)
+
+    def give_up(self, count: int, error: str, *, is_refused: bool) -> None:
+        with self._lock:
+            if is_refused:
+                self.failed += count
+            else:
+                self.unknown += count
+            self.errors[error] = self.errors.get(error, 0) + count
+
+    def poll(self, count: int, now_ns: int) -> None:
+        with self._lock:
+            self.polled += count
+            if count:
+                self.sampler.receive(self.at_ms(now_ns), count)
+
+    def reach(self, next_offsets: Iterable[tuple[int, int]], now_ns: int) -> None:
+        """A reader has these positions: (partition, next offset)."""
+        now_ms = self.at_ms(now_ns)
+        with self._lock:
+            for partition, next_offset in next_offsets:
+                self.reader_waits.received(partition, next_offset, now_ms)
+
+    def gap_ns(self, now_ns: int) -> int:
+        """The longest time without an acknowledgement, including the current one."""
+        if not self._acknowledged_ns:
+            return self.longest_gap_ns
+        return max(self.longest_gap_ns, now_ns - self._acknowledged_ns)
+
+    def take_recent(self) -> Latencies:
+        """Latencies of the records that were acknowledged since the last call."""
+        with self._lock:
+            recent, self._recent = self._recent, Latencies()
+        return recent
+
+    def _close_gaps(self, partition: int, sent_ns: int, now_ns: int) -> None:
+        # A gap begins when a record is sent, not before: no acknowledgement was due until then.
+        of_all = now_ns - max(self._acknowledged_ns, sent_ns)
+        of_one = now_ns - max(self._partition_ns[partition], sent_ns)
+        self.longest_gap_ns = max(self.longest_gap_ns, of_all)
+        self.longest_partition_gap_ns = max(self.longest_partition_gap_ns, of_one)
+        self.writer_waits.add(self.at_ms(now_ns - of_one), self.at_ms(now_ns))

@@ -1,0 +1,416 @@
+"""Writes and reads records while faults happen. `load_judge` then checks every replica.
+
+    Load(plan, cluster)
+      .prepare()      creates the topic, and notes the current end of each partition
+      .start()        starts the writer and reader threads
+      .tick()         returns the current figures
+      .finish()       ends the writing; waits for acknowledgements, full ISRs and the readers
+      .judge()        reads every replica from the log start to the high watermark -> Report
+
+The cluster may fail in any way between these calls. Each wait has a time limit, and the report says
+when it was exceeded.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import time
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from kcluster.check.groups import GroupHistory
+from kcluster.client.admin import Admin, admin_for
+from kcluster.client.connect import Target
+from kcluster.client_core.producer import ProducerSettings
+from kcluster.errors import UsageError
+from kcluster.processes.waiting import wall_ms
+from kcluster.tools.chaos.judges.load import FinishedLoad, PartitionEnd, judge_load
+from kcluster.tools.chaos.judges.transactions import History
+from kcluster.tools.chaos.load.client_thread import ClientThread
+from kcluster.tools.chaos.load.ledger import Meter, Stream
+from kcluster.tools.chaos.load.plan import LoadPlan
+from kcluster.tools.chaos.load.published import Publication
+from kcluster.tools.chaos.load.reader import Reader
+from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.topic import AGAIN_S, Topic
+from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
+from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.load.writer import Writer
+from kcluster.tools.chaos.reports.report import Figures, LoadSettings, Report
+
+if TYPE_CHECKING:
+    from kcluster.tools.chaos.load.share_group import ShareGroup
+
+__all__ = ["Load", "LoadPlan"]
+
+SENDS_MAX: Final = 5_000_000
+"""Maximum number of records of one load. Their outcomes take less than 100 MB of memory."""
+
+READY_S: Final = 15.0
+"""How long to wait until the readers have their partitions, before writing begins."""
+
+
+class Load:
+    def __init__(
+        self,
+        plan: LoadPlan,
+        cluster: str,
+        command: str = "",
+        *,
+        bootstrap: str | None = None,
+        target: Target | None = None,
+    ) -> None:
+        """The load runs on the local cluster `cluster`, or on any Kafka cluster at `bootstrap`.
+        `target` says how to connect, if a client needs more than that name or address. `command`
+        is the command line that has started the load. The TUI shows it."""
+        self.plan = plan
+        self.notes: list[str] = []
+        self._cluster, self._bootstrap = cluster, bootstrap
+        self._is_local = bootstrap is None
+        """Whether the files of the brokers can be read."""
+        self._target = target or Target(bootstrap, cluster if self._is_local else None)
+        self._run = os.urandom(4).hex()
+        self._topic = Topic(plan.topic)
+        self._stops_writing = threading.Event()
+        self._stops_reading = threading.Event()
+        self._writers: list[Writer | TransactionWriter] = []
+        self._readers: list[Reader] = []
+        self._share: ShareGroup | None = None
+        self._groups = GroupHistory()
+        self._started = 0.0
+        self._seconds = 0.0
+        self._stopped_ms = 0
+        self._is_drained = False
+        self._is_read_again = False
+        self._has_crashed = False
+        self._command = command
+        self._publication: Publication | None = None
+        self._figures: Figures | None = None
+        """The last ones that `tick` has returned."""
+        self._published: Figures | None = None
+
+    # --- before
+
+    def prepare(self) -> None:
+        """Create the topic if it does not exist. UsageError if that fails."""
+        plan = self.plan
+        with admin_for(self._target) as admin:
+            partitions = self._topic.ensure(admin, plan.partitions, plan.replication_factor)
+            begins = self._topic.await_ends(admin, partitions)
+        self.workload = Workload(self._run, plan.topic, partitions, plan.producers, plan.size)
+        self.streams = [Stream() for _ in range(self.workload.streams)]
+        self.meter = Meter(partitions)
+        self._begins = begins
+        # Twice as many offsets as records, because others may write to the topic as well.
+        offsets_max = 2 * SENDS_MAX // partitions
+        self._seen = [Seen(begin, offsets_max) for begin in begins]
+        self._seen_again = [Seen(begin, offsets_max) for begin in begins]
+        """What a new consumer receives after the load; only with transactions."""
+        if plan.has_share_group:
+            from kcluster.tools.chaos.load.share_group import ShareGroup  # noqa: PLC0415 - only for --share
+
+            name = f"load-{self._run}"
+            self._share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
+            self._share.prepare(self._isolation_level)
+
+    def _reader(self, number: int) -> Reader:
+        common = number, self._target, self.workload, self._seen, self.meter, self._stops_reading
+        if self._share is None:
+            return Reader(*common, self.plan.group, self._groups, self._isolation_level)
+        from kcluster.tools.chaos.load.share_reader import ShareReader  # noqa: PLC0415 - only for --share
+
+        return ShareReader(*common, self._share.name, self._share.deliveries)
+
+    def start(self) -> None:
+        plan = self.plan
+        self._readers = [self._reader(number) for number in range(plan.readers)]
+        for reader in self._readers:
+            reader.start()
+        for reader in self._readers[: self.workload.partitions]:
+            reader.is_ready.wait(READY_S)
+        make = TransactionWriter if plan.has_transactions else Writer
+        settings = ProducerSettings(acks=plan.acks, enable_idempotence=plan.is_idempotent)
+        self._writers = [
+            make(
+                number,
+                self._target,
+                self.workload,
+                self.streams,
+                self.meter,
+                settings,
+                rate=None if plan.rate is None else plan.rate / plan.producers,
+                sends_max=SENDS_MAX // plan.producers,
+                stops=self._stops_writing,
+                drain_s=plan.settle_s,
+            )
+            for number in range(plan.producers)
+        ]
+        self.meter.begin()
+        self._started = time.monotonic()
+        for writer in self._writers:
+            writer.start()
+        if self._is_local:
+            self._publication = Publication(
+                self._cluster, self._run, self._command, plan.topic, self._phase_and_figures
+            )
+            self._publication.start()
+
+    # --- while it runs
+
+    @property
+    def seconds(self) -> float:
+        """How long the writing has taken so far, or took."""
+        return self._seconds or time.monotonic() - self._started
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the duration has passed, or all writers have ended."""
+        duration_s = self.plan.duration_s
+        if duration_s is not None and self.seconds >= duration_s:
+            return True
+        return not any(writer.is_alive() for writer in self._writers)
+
+    def tick(self) -> Figures:
+        """The current figures: latencies since the last call, and totals."""
+        recent = self.meter.take_recent()
+        meter = self.meter
+        self._figures = Figures(
+            self.seconds,
+            recent.count,
+            recent.percentile(0.5),
+            recent.percentile(0.99),
+            meter.sent,
+            0 if self.plan.acks == 0 else meter.acknowledged,
+            meter.failed,
+            meter.unknown,
+            meter.sent - meter.acknowledged - meter.failed - meter.unknown,
+            meter.polled,
+            0.0 if self.plan.acks == 0 else meter.gap_ns(time.monotonic_ns()) / 1e6,
+        )
+        return self._figures
+
+    def _phase_and_figures(self) -> tuple[str, Figures]:
+        """The phase and the figures for the TUI."""
+        is_ending = self._stops_writing.is_set()
+        figures = self._figures
+        if figures is None or (figures is self._published and not is_ending):
+            figures = self.tick()  # nobody else calls it
+        self._published = figures
+        return "ending" if is_ending else "running", figures
+
+    # --- at the end
+
+    def stop(self) -> None:
+        """End the writing."""
+        if not self._stops_writing.is_set():
+            self._seconds = time.monotonic() - self._started
+            self._stopped_ms = wall_ms()
+            self._stops_writing.set()
+
+    def finish(self) -> None:
+        """End the writing; then wait for acknowledgements, for full ISRs, and for the readers to
+        reach the end."""
+        self.stop()
+        settle_s = self.plan.settle_s
+        for writer in self._writers:
+            writer.join(settle_s + READY_S)
+            if writer.is_alive():
+                self.notes.append(f"{writer.name} did not end; the outcome of its sends is unknown")
+            self._note_breaks(writer)
+            if writer.is_full:
+                self.notes.append(f"{writer.name} stopped after its maximum number of records")
+        self._ends = [PartitionEnd() for _ in range(self.workload.partitions)]
+        with self._admin(settle_s) as admin:
+            if admin is None:
+                self.notes.append(f"no broker could be reached in {settle_s:g} s")
+            else:
+                self._await_in_sync(admin, settle_s)
+                self._update_ends(admin)
+        self._finish_reading(settle_s)
+        with self._admin(0) as admin:
+            if admin is not None:
+                # Records in flight may have been appended since, and readers may have read them.
+                self._update_ends(admin)
+        if self.plan.has_transactions:
+            self._read_again(settle_s)
+        self.notes += [
+            f"the high watermark of {self.plan.topic}-{partition} is not known"
+            for partition, end in enumerate(self._ends)
+            if end.high_watermark < 0
+        ]
+
+    def _note_breaks(self, thread: ClientThread) -> None:
+        if thread.breaks:
+            self.notes.append(
+                f"{thread.name} had to open a new client {thread.breaks} times: {thread.problem}"
+            )
+        if thread.crash:
+            self._has_crashed = True
+            self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
+
+    def _await_in_sync(self, admin: Admin, settle_s: float) -> None:
+        deadline = time.monotonic() + settle_s
+        while True:
+            states = self._topic.states(admin)
+            behind = [
+                f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
+                f" {sorted(state.isr)} of {sorted(state.replicas)}"
+                for state in states
+                if state.leader < 0 or set(state.isr) != set(state.replicas)
+            ]
+            if states and not behind:
+                return
+            if time.monotonic() > deadline:
+                self.notes += behind or ["no broker answered a request for the topic's metadata"]
+                return
+            time.sleep(AGAIN_S)
+
+    def _update_ends(self, admin: Admin) -> None:
+        """Update leaders, ISRs, log starts and high watermarks, as far as brokers answer."""
+        states = self._topic.states(admin)[: len(self._ends)]
+        found = self._topic.offsets(admin, states)
+        for state in states:
+            end = self._ends[state.index]
+            end.leader = state.leader
+            end.replicas = sorted(state.replicas)
+            end.isr = sorted(state.isr)
+            if state.index in found:
+                end.log_start_offset, end.high_watermark = found[state.index]
+
+    @contextlib.contextmanager
+    def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
+        """An open connection to the cluster; None if no broker runs within the time limit."""
+        deadline = time.monotonic() + timeout_s
+        while True:
+            try:
+                admin = admin_for(self._target)
+                break
+            except UsageError:
+                if time.monotonic() > deadline:
+                    yield None
+                    return
+                time.sleep(AGAIN_S)
+        with admin:
+            yield admin
+
+    def _read_again(self, settle_s: float) -> None:
+        """Read the topic with a new consumer, which must receive what the others did."""
+        stops = threading.Event()
+        reader = Reader(
+            self.plan.readers, self._target, self.workload, self._seen_again, self.meter, stops,
+            isolation_level=self._isolation_level,
+        )  # fmt: skip
+        reader.start()
+        self._is_read_again = self._await_ends(self._seen_again, settle_s)
+        stops.set()
+        reader.join(READY_S)
+        self._note_breaks(reader)
+        if not self._is_read_again:
+            self.notes.append(f"a new consumer did not reach the end in {settle_s:g} s")
+
+    def _await_ends(self, reading: list[Seen], settle_s: float) -> bool:
+        """Wait until readers have reached the end of each partition. False when they have not."""
+        deadline = time.monotonic() + settle_s
+        while time.monotonic() < deadline:
+            if all(
+                seen.next_offset >= end.high_watermark >= 0
+                for seen, end in zip(reading, self._ends, strict=True)
+            ):
+                return True
+            time.sleep(AGAIN_S)
+        return False
+
+    def _finish_reading(self, settle_s: float) -> None:
+        if self._share is not None:
+            ends = [end.high_watermark for end in self._ends]
+            self._is_drained = self._share.await_ends(ends, settle_s)
+        elif self._readers:
+            self._is_drained = self._await_ends(self._seen, settle_s)
+        self._stops_reading.set()
+        for reader in self._readers:
+            reader.join(READY_S)
+            self._note_breaks(reader)
+        if self._share is not None and (problem := self._share.delete()):
+            self.notes.append(problem)
+        if not self._is_drained:
+            self.meter.reader_waits.end(self.meter.at_ms(time.monotonic_ns()))
+        if any(seen.is_cut for seen in self._seen):
+            self.notes.append("the topic has more records than can be checked against the readers")
+        if self._readers and not self._is_drained:
+            self.notes.append(f"the readers did not reach the end in {settle_s:g} s")
+
+    # --- the result
+
+    def judge(self, over_ms: int | None = None, *, has_program: bool = False) -> Report:
+        """Read every replica, and compare it with the sent records. The report lists replicas that
+        could not be read. It counts the faults until the wall clock time `over_ms`, by default
+        until the end of the writing."""
+        last_ms = self._stopped_ms if over_ms is None else over_ms
+        finished = FinishedLoad(
+            plan=self.plan,
+            settings=self._settings(),
+            command=self._command,
+            local_cluster=self._cluster if self._is_local else None,
+            topic=self._topic,
+            workload=self.workload,
+            streams=self.streams,
+            meter=self.meter,
+            begins=self._begins,
+            ends=self._ends,
+            seen=self._seen,
+            seen_again=self._seen_again,
+            share=self._share,
+            groups=self._groups,
+            histories=self._histories,
+            notes=self.notes,
+            is_drained=self._is_drained,
+            is_read_again=self._is_read_again,
+            is_settled=self._is_settled,
+        )
+        with contextlib.nullcontext() if self._is_local else self._admin(0) as admin:
+            report = judge_load(finished, admin, last_ms, has_program=has_program)
+        if self._publication is not None:
+            self._publication.conclude(report)
+        return report
+
+    @property
+    def _is_settled(self) -> bool:
+        """Whether `finish` has seen a leader and a full ISR in each partition, and all readers at
+        the end."""
+        return (
+            all(
+                end.leader >= 0 and end.isr == end.replicas and end.high_watermark >= 0
+                for end in self._ends
+            )
+            and (self._is_drained or not self._readers)
+            and (self._is_read_again or not self.plan.has_transactions)
+            and not self._has_crashed
+        )
+
+    @property
+    def _histories(self) -> list[History]:
+        return [each.history for each in self._writers if isinstance(each, TransactionWriter)]
+
+    @property
+    def _isolation_level(self) -> str:
+        return "read_committed" if self.plan.has_transactions else "read_uncommitted"
+
+    def _settings(self) -> LoadSettings:
+        plan = self.plan
+        return LoadSettings(
+            self._bootstrap or self._cluster,
+            plan.topic,
+            self._run,
+            plan.acks,
+            plan.is_idempotent and plan.acks == -1,
+            plan.producers,
+            plan.readers,
+            plan.group if self._share is None else self._share.name,
+            plan.rate,
+            self.workload.size,
+            self.workload.partitions,
+            self.seconds,
+            plan.has_transactions,
+        )

@@ -1,0 +1,176 @@
+"""Loads publish their figures, so that every TUI of the cluster can show them.
+
+    Load --> Publication --> <cluster directory>/logs/load-PID-RUN.json --> loads_of --> TUIs
+
+A load replaces its file twice a second. The file of a load that has ended stays for a while, with
+the verdict. `loads_of` removes old files. This module imports little, because the TUI needs it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kcluster.processes.small_files import replace_file
+from kcluster.supervisor_client.find import locate
+from kcluster.world.process_table import is_alive
+
+EVERY_S: Final = 0.5
+"""How often a load replaces its file."""
+
+SILENT_MS: Final = 30_000
+"""A load that has written nothing for this long does not run any more. Its process id may belong to
+another program by now."""
+
+KEPT_MS: Final = 60_000
+"""How long a verdict can be found."""
+
+LOADS_MAX: Final = 20
+"""Maximum number of loads that `loads_of` returns: the newest ones."""
+
+
+class Figures(msgspec.Struct, frozen=True):
+    """The fields of `kcluster.tools.chaos.reports.report.Figures` that the TUI shows."""
+
+    seconds: float
+    acknowledged: int
+    failed: int
+    unknown: int
+    p50_ms: float | None
+    p99_ms: float | None
+    longest_gap_ms: float
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """The fields of `kcluster.tools.chaos.judges.findings.Finding` that the TUI shows."""
+
+    text: str
+    causes: list[str]
+
+
+class PublishedVerdict(msgspec.Struct, frozen=True):
+    """The fields of `kcluster.tools.chaos.reports.report.Report` that the TUI shows."""
+
+    verdict: str
+    acknowledged: int
+    lost: int
+    duplicated: int
+    reordered: int
+    longest_gap_ms: float | None
+    findings: list[Finding] = []
+    faults_struck: int | None = None
+
+
+class PublishedLoad(msgspec.Struct, frozen=True):
+    pid: int
+    run: str
+    """Random text that no other load has."""
+    command: str
+    """The command line, or "" when a Python program runs the load."""
+    topic: str
+    begun_ms: int
+    """Wall clock."""
+    at_ms: int
+    """When this was written, by the wall clock."""
+    phase: str
+    """running, ending (it waits for replicas, then reads them) or over."""
+    figures: Figures
+    verdict: PublishedVerdict | None = None
+
+
+class Publication(threading.Thread):
+    """Writes the file of one load, until `conclude` is called."""
+
+    def __init__(
+        self,
+        cluster: str,
+        run: str,
+        command: str,
+        topic: str,
+        read_figures: Callable[[], tuple[str, object]],
+    ) -> None:
+        """`read_figures` returns the phase and the current figures, with at least the fields that
+        the TUI shows."""
+        super().__init__(name="published figures", daemon=True)
+        loads_of(cluster)  # removes old files, also where nobody opens a TUI
+        self._path = locate(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"
+        self._first = {
+            "pid": os.getpid(), "run": run, "command": command, "topic": topic,
+            "begun_ms": _now_ms(),
+        }  # fmt: skip
+        self._read_figures = read_figures
+        self._ends = threading.Event()
+
+    def run(self) -> None:
+        while not self._ends.is_set():
+            self._write(*self._read_figures())
+            self._ends.wait(EVERY_S)
+
+    def conclude(self, verdict: object) -> None:
+        """The load is over. `verdict` has at least the fields that the TUI shows."""
+        self._ends.set()
+        self.join()
+        self._write(
+            "over",
+            self._read_figures()[1],
+            msgspec.convert(verdict, PublishedVerdict, from_attributes=True),
+        )
+
+    def _write(self, phase: str, figures: object, verdict: PublishedVerdict | None = None) -> None:
+        values = {
+            **self._first,
+            "at_ms": _now_ms(),
+            "phase": phase,
+            "figures": msgspec.convert(figures, Figures, from_attributes=True),
+            "verdict": verdict,
+        }
+        with contextlib.suppress(OSError):  # the cluster is gone, or the disk is full
+            replace_file(self._path, msgspec.json.encode(values))
+
+
+def loads_of(cluster: str) -> list[PublishedLoad]:
+    """The loads that run on this cluster, and those that have ended lately, oldest first."""
+    found = []
+    with contextlib.suppress(OSError):
+        for path in (locate(cluster) / "logs").glob("load-*"):
+            load = _read(path)
+            if load is not None:
+                found.append(load)
+                continue
+            with contextlib.suppress(FileNotFoundError):  # it has just been renamed or removed
+                if not _is_being_written(path):
+                    path.unlink()
+    found.sort(key=lambda load: load.begun_ms)
+    return found[-LOADS_MAX:]
+
+
+def _read(path: Path) -> PublishedLoad | None:
+    """None if the load is not to be shown."""
+    if path.suffix != ".json":  # the next version of a file
+        return None
+    try:
+        load = msgspec.json.decode(path.read_bytes(), type=PublishedLoad)
+    except (OSError, msgspec.DecodeError):
+        return None
+    age_ms = _now_ms() - load.at_ms
+    if load.verdict is not None:
+        return load if age_ms < KEPT_MS else None
+    return load if age_ms < SILENT_MS and is_alive(load.pid) else None
+
+
+def _is_being_written(path: Path) -> bool:
+    """Whether the file belongs to a running process, which replaces it soon."""
+    pid = path.name.split("-")[1]
+    is_old = _now_ms() - path.stat().st_mtime_ns // 1_000_000 > SILENT_MS
+    return not is_old and pid.isdecimal() and is_alive(int(pid))
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,90 @@
+"""Throughput and latencies over the time of a load, in a limited number of intervals.
+
+All intervals have the same length. When there are too many, each two become one, so a load of any
+duration takes the same memory.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kcluster.tools.chaos.load.latencies import Latencies
+
+INTERVALS_MAX: Final = 600
+INTERVAL_MS: Final = 100
+"""Length of an interval at first."""
+
+
+class Samples(msgspec.Struct, frozen=True):
+    """Figures of each interval, from the beginning of the writing on. All lists are equally
+    long."""
+
+    interval_ms: int
+    acknowledged: list[int]
+    """Number of records."""
+    received: list[int]
+    """Number of records that readers received."""
+    p50_ms: list[float | None]
+    """Time from send to acknowledgement; null when nothing was acknowledged."""
+    p99_ms: list[float | None]
+
+    def until_ms(self, seconds: float) -> int:
+        """The end of the time line of a load that has written for `seconds`."""
+        return max(int(seconds * 1000), len(self.acknowledged) * self.interval_ms)
+
+
+class _Interval:
+    __slots__ = ("latencies", "received")
+
+    def __init__(self) -> None:
+        self.latencies = Latencies()
+        self.received = 0
+
+
+class Sampler:
+    """Collects the samples. Times are in ms since the beginning."""
+
+    def __init__(self, intervals_max: int = INTERVALS_MAX) -> None:
+        self._intervals_max = intervals_max
+        self._interval_ms = INTERVAL_MS
+        self._intervals: list[_Interval] = []
+
+    def latencies(self, at_ms: int) -> Latencies:
+        """Those of the interval, to which the caller adds."""
+        return self._at(at_ms).latencies
+
+    def receive(self, at_ms: int, count: int) -> None:
+        self._at(at_ms).received += count
+
+    def samples(self) -> Samples:
+        found = self._intervals
+        return Samples(
+            self._interval_ms,
+            [each.latencies.count for each in found],
+            [each.received for each in found],
+            [_rounded(each.latencies.percentile(0.5)) for each in found],
+            [_rounded(each.latencies.percentile(0.99)) for each in found],
+        )
+
+    def _at(self, at_ms: int) -> _Interval:
+        index = at_ms // self._interval_ms
+        while index >= self._intervals_max:
+            self._halve()
+            index = at_ms // self._interval_ms
+        while index >= len(self._intervals):
+            self._intervals.append(_Interval())
+        return self._intervals[index]
+
+    def _halve(self) -> None:
+        """Make one interval of each two."""
+        for first, second in zip(self._intervals[::2], self._intervals[1::2], strict=False):
+            first.latencies.merge(second.latencies)
+            first.received += second.received
+        self._intervals = self._intervals[::2]
+        self._interval_ms *= 2
+
+
+def _rounded(value: float | None) -> float | None:
+    return None if value is None else round(value, 2)

@@ -1,0 +1,106 @@
+"""The records that the readers received: one number of eight bytes for each offset.
+
+Each reader has its own next offset in each partition that it reads. A lower offset was received
+again; a higher one leaves a gap. `judge` later checks if the log has records in the gap. All reader
+threads share a `Seen`, which has a lock.
+"""
+
+from __future__ import annotations
+
+import threading
+from array import array
+from dataclasses import dataclass
+from typing import Final
+
+from kcluster.tools.chaos.load.workload import EMPTY
+
+NOTES_MAX: Final = 1_000
+"""Maximum number of notes of one kind for a partition."""
+
+
+@dataclass(frozen=True, slots=True)
+class OffsetJump:
+    """`reader` received `offset`, but `expected` was its next offset."""
+
+    reader: str
+    expected: int
+    offset: int
+
+
+class Seen:
+    """Records of one partition that any reader received, from `begin_offset` on."""
+
+    def __init__(self, begin_offset: int, offsets_max: int = 1_000_000) -> None:
+        """Only the first `offsets_max` offsets are kept."""
+        self._offsets_max = offsets_max
+        self.begin_offset = begin_offset
+        self.tokens = array("q")
+        """The token (see `workload`) of the record at each offset; EMPTY if none was received."""
+        self.next_offset = begin_offset
+        """Readers have received all records below this offset, as far as they may."""
+        self.repeated = 0
+        """Records received again. At-least-once delivery allows that after a rebalance."""
+        self.backwards: list[OffsetJump] = []
+        self.gaps: list[OffsetJump] = []
+        self.changed: list[tuple[int, int, int]] = []
+        """(offset, token, token) for offsets that were read twice, with different records."""
+        self.is_cut = False
+        """Whether records above `offsets_max` were received, which are not kept."""
+        self._positions: dict[str, int] = {}
+        self._lock = threading.Lock()
+
+    def begin(self, reader: str) -> None:
+        """The partition was assigned to the reader, which may begin at any offset."""
+        with self._lock:
+            self._positions.pop(reader, None)
+
+    def position(self, reader: str) -> int:
+        """The next offset of a reader."""
+        return self._positions.get(reader, self.begin_offset)
+
+    def reach(self, offset: int) -> None:
+        """A reader has got this far. With read_committed, the last offsets before the high
+        watermark may have no record that it receives."""
+        with self._lock:
+            self.next_offset = max(self.next_offset, offset)
+
+    def give(self, reader: str, offset: int, token: int) -> None:
+        """Note that the reader received this record."""
+        with self._lock:
+            expected = self._positions.get(reader, offset)
+            if offset < expected:
+                _keep(self.backwards, OffsetJump(reader, expected, offset))
+            elif offset > expected:
+                _keep(self.gaps, OffsetJump(reader, expected, offset))
+            self._positions[reader] = max(expected, offset + 1)
+            self.next_offset = max(self.next_offset, offset + 1)
+            self._write(offset - self.begin_offset, token)
+
+    def give_unordered(self, offset: int, token: int) -> None:
+        """Note that a member of a share group received this record. They come in any order."""
+        with self._lock:
+            self._write(offset - self.begin_offset, token)
+
+    def _write(self, index: int, token: int) -> None:
+        tokens = self.tokens
+        if index < 0:
+            return
+        if index >= self._offsets_max:
+            self.is_cut = True
+            return
+        if index >= len(tokens):
+            tokens.extend([EMPTY] * (index - len(tokens)))
+            tokens.append(token)
+            return
+        before = tokens[index]
+        if before == EMPTY:
+            tokens[index] = token
+            return
+        self.repeated += 1
+        if before != token and len(self.changed) < NOTES_MAX:
+            self.changed.append((index + self.begin_offset, before, token))
+
+
+def _keep(jumps: list[OffsetJump], jump: OffsetJump) -> None:
+    if len(jumps) < NOTES_MAX:
+        jumps.append(jump)

@@ -1,0 +1,102 @@
+"""The share group of a load: gives it its settings, reads its start offsets, and deletes it."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import Admin, admin_for
+from kcluster.client.connect import Target
+from kcluster.client_core import share_operations
+from kcluster.errors import ApiError, ErrorCode, UsageError
+from kcluster.tools.chaos.load.deliveries import Deliveries
+from kcluster.tools.chaos.load.topic import AGAIN_S, BROKER_MS
+from kcluster.tools.chaos.load.writer import BROKEN
+
+LIMIT: Final = "share.delivery.count.limit"
+
+
+class ShareGroup:
+    """A new group for each load, so that the judge knows all its members."""
+
+    def __init__(
+        self, name: str, target: Target, topic: str, begin_offsets: Sequence[int], offsets_max: int
+    ) -> None:
+        self.name = name
+        self.deliveries = Deliveries(begin_offsets, offsets_max)
+        self.delivery_limit = 0
+        self.start_offsets = [*begin_offsets]
+        """By partition, as they were read last."""
+        self._target = target
+        self._tps = [TopicPartition(topic, number) for number in range(len(begin_offsets))]
+        self._settings = {"share.auto.offset.reset": "earliest"}
+
+    def prepare(self, isolation_level: str) -> None:
+        """Let the group begin at the earliest record of the load. Raises UsageError when the
+        cluster refuses that."""
+        self._settings["share.isolation.level"] = isolation_level
+        try:
+            with admin_for(self._target) as admin:
+                self._starts(admin)  # This fails if the cluster has no share groups.
+                admin.alter_configs(self.name, self._settings, kind="group")
+                if any(self.start_offsets):
+                    starts = dict(zip(self._tps, self.start_offsets, strict=True))
+                    admin.commit(self.name, starts, share=True)
+                self.delivery_limit = self._limit(admin)
+        except ApiError as error:
+            raise UsageError(
+                f"share group {self.name} cannot be set up",
+                f"{error}; --share needs a cluster with share.version 1, such as Kafka 4.2",
+                "kcluster load --help",
+            ) from None
+
+    def _limit(self, admin: Admin) -> int:
+        """The delivery limit. Before Kafka 4.3, only brokers have this setting."""
+        for name, kind in ((self.name, "group"), (str(admin.ids()[0]), "broker")):
+            for each in admin.configs(name, kind):
+                if each.name.removeprefix("group.") == LIMIT and each.value:
+                    return int(each.value)
+        raise ApiError(ErrorCode.INVALID_CONFIG, f"the brokers do not name group.{LIMIT}")
+
+    def _starts(self, admin: Admin) -> share_operations.Starts:
+        try:
+            return admin.do(share_operations.starts(self.name))
+        except ApiError as error:
+            if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+                raise
+            return {}
+
+    def _is_at(self, high_watermarks: Sequence[int], starts: share_operations.Starts) -> bool:
+        """Update `start_offsets`, and return whether they have reached these ends."""
+        for tp, end in zip(self._tps, high_watermarks, strict=True):
+            offset, lag = starts.get(tp, (None, None))
+            if offset is not None:
+                # Kafka 4.3 may name an earlier start offset while it has no lag (KIP-1226).
+                self.start_offsets[tp.partition] = max(offset, end) if lag == 0 else offset
+        pairs = zip(self.start_offsets, high_watermarks, strict=True)
+        return all(start >= end >= 0 for start, end in pairs)
+
+    def await_ends(self, high_watermarks: Sequence[int], timeout_s: float) -> bool:
+        """Wait until each record is accepted or archived. False when that has not happened."""
+        deadline = time.monotonic() + timeout_s
+        while time.monotonic() < deadline:
+            with contextlib.suppress(*BROKEN), admin_for(self._target, BROKER_MS) as admin:
+                while time.monotonic() < deadline:
+                    if self._is_at(high_watermarks, self._starts(admin)):
+                        return True
+                    time.sleep(AGAIN_S)
+            time.sleep(AGAIN_S)
+        return False
+
+    def delete(self) -> str:
+        """Delete the group, which would never expire. Returns why that failed, or ""."""
+        try:
+            with admin_for(self._target, BROKER_MS) as admin:
+                admin.alter_configs(self.name, removed=[*self._settings], kind="group")
+                admin.delete_group(self.name)
+        except BROKEN as problem:
+            return f"share group {self.name} could not be deleted: {problem}"
+        return ""

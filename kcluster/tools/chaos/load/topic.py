@@ -1,0 +1,98 @@
+"""The topic of a load: creates it, and reads the state of its partitions."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import Admin
+from kcluster.client_core import operations as ops
+from kcluster.client_core.results import Partition
+from kcluster.errors import (
+    RETRIABLE,
+    ApiError,
+    ErrorCode,
+    KclusterError,
+    NotRunning,
+    Unhealthy,
+    UsageError,
+)
+
+AGAIN_S: Final = 0.05
+"""The pause before a load checks again what it waits for."""
+
+BROKER_MS: Final = 5_000
+METADATA_MS: Final = 15_000
+"""How long a load waits for the response of one broker, and for Metadata from any broker."""
+
+READY_MS: Final = 30_000
+"""How long to wait until each partition has a leader."""
+
+
+class Topic:
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def ensure(self, admin: Admin, partitions: int, replication_factor: int | None) -> int:
+        """Create the topic if it does not exist, with `min.insync.replicas` one below its
+        replication factor. Returns its number of partitions. UsageError if that fails."""
+        try:
+            described = admin.do(ops.described([self.name]), METADATA_MS)
+        except ApiError as error:
+            if error.code is not ErrorCode.REQUEST_TIMED_OUT:
+                raise
+            what = f"no broker answered in {METADATA_MS // 1000} s"
+            raise NotRunning(what, "they are down or overloaded", "kcluster status") from None
+        [topic] = described.topics
+        if topic.error_code == ErrorCode.NONE:
+            return len(topic.partitions)
+        if topic.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            code = ErrorCode(topic.error_code)
+            raise UsageError(f"topic {self.name} cannot be used", code.name, "kcluster topic ls")
+        factor = replication_factor or min(3, len(described.brokers))
+        configs = {"min.insync.replicas": str(max(factor - 1, 1))}
+        try:
+            admin.create_topic(self.name, partitions, factor, configs)
+        except ApiError as error:
+            if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
+                what = f"topic {self.name} cannot be created"
+                raise UsageError(what, error.with_code, "kcluster load --help") from None
+        return partitions
+
+    def await_ends(self, admin: Admin, partitions: int) -> list[int]:
+        """Wait until each partition has a leader, and return their high watermarks. Raises
+        Unhealthy when that takes too long."""
+        tps = [TopicPartition(self.name, number) for number in range(partitions)]
+        deadline = time.monotonic() + READY_MS / 1000
+        while True:
+            try:
+                return [end.offset for end in admin.do(ops.offsets(tps), READY_MS).values()]
+            except ApiError as error:
+                # A broker may not know a new topic yet, and `offsets` reports that at once.
+                if error.code not in RETRIABLE or time.monotonic() > deadline:
+                    what = f"topic {self.name} cannot be written to"
+                    raise Unhealthy(what, error.with_code, "kcluster status") from None
+            time.sleep(AGAIN_S)
+
+    def states(self, admin: Admin) -> list[Partition]:
+        """The partitions of the topic, by number; empty if no broker describes them."""
+        try:
+            [topic] = admin.do(ops.topics([self.name]), METADATA_MS)
+        except KclusterError:
+            return []
+        return topic.partitions
+
+    def offsets(self, admin: Admin, states: Sequence[Partition]) -> dict[int, tuple[int, int]]:
+        """(log start offset, high watermark) of each partition whose leader responds in time."""
+        bounds: dict[int, tuple[int, int]] = {}
+        # Each leader gets operations of its own, so that a silent one hides no other.
+        for leader in sorted({state.leader for state in states if state.leader >= 0}):
+            tps = [TopicPartition(self.name, one.index) for one in states if one.leader == leader]
+            with contextlib.suppress(ApiError):
+                starts = admin.do(ops.offsets(tps, ops.EARLIEST), BROKER_MS)
+                ends = admin.do(ops.offsets(tps), BROKER_MS)
+                bounds |= {tp.partition: (starts[tp].offset, ends[tp].offset) for tp in tps}
+        return bounds

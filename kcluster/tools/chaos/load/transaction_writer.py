@@ -1,0 +1,148 @@
+"""The writer threads of a load with transactions.
+
+Each transaction has the records that are due at the writer's rate, in some of the partitions. Some
+transactions are aborted on purpose. Others meet a successor, as after a restart of a program that
+still runs: it begins to use the same transactional id, so that the transaction must be aborted, and
+its producer fenced (TXN-5). When a client fails, its successor ends what was left open.
+"""
+
+from __future__ import annotations
+
+import random
+import time
+from dataclasses import replace
+from typing import Final
+
+from kcluster.client.producer import Producer
+from kcluster.errors import ApiError, ProducerFailed
+from kcluster.tools.chaos.judges.transactions import ABORTED, History
+from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
+from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN, BURST, WriterThread
+
+ABORTS: Final = 0.2
+"""The share of transactions that are aborted on purpose."""
+
+TAKEOVERS: Final = 0.02
+"""The share of other transactions in which a successor fences the producer."""
+
+FLUSHES: Final = 0.5
+"""The share of other transactions that wait for acknowledgements before the commit. Those that are
+aborted always do, so that their records are in the log."""
+
+
+class _Abort(Exception):
+    """Aborts a transaction on purpose."""
+
+
+class TransactionWriter(WriterThread):
+    """Writes transactions. At the end, it ends one that a failed client has left open."""
+
+    def _prepare(self) -> None:
+        workload = self._workload
+        self.history = History(workload.partitions)
+        self._settings = replace(self._settings, transactional_id=f"{workload.run}-{self._number}")
+        self._chance = random.Random(workload.run + self.name)
+        self._may_be_open = False
+        """Whether a failed client may have left a transaction open."""
+
+    def work(self) -> None:
+        ends_s = None
+        while not self._is_over or self._may_be_open:
+            if self._is_over:
+                ends_s = ends_s or time.monotonic() + self._drain_s
+                if time.monotonic() > ends_s:
+                    return
+            try:
+                with self._client() as producer:
+                    self._may_be_open = False
+                    self._write(producer)
+            except BROKEN as problem:
+                self._broke(problem)
+                time.sleep(AGAIN_S)
+
+    def _write(self, producer: Producer) -> None:
+        started, sent_before = time.monotonic(), self._sent
+        while not self._is_over:
+            due = BURST
+            if self._rate is not None:
+                due = int((time.monotonic() - started) * self._rate) - (self._sent - sent_before)
+                if due > BURST:
+                    # Lost time is not made up for.
+                    started, sent_before = time.monotonic(), self._sent + BURST
+            if due < 1:
+                self._stops.wait(1 / (self._rate or 1))
+                continue
+            is_fenced = self._transact(producer, min(due, BURST))
+            self.is_full = self._sent >= self._sends_max
+            if is_fenced:
+                return
+
+    def _transact(self, producer: Producer, count: int) -> bool:
+        """Write `count` records in a transaction. Returns whether a successor has fenced the
+        producer."""
+        number = self.history.begin()
+        first = [len(stream) for stream in self._streams]
+        began_ns = time.monotonic_ns()
+        outcome, error = UNKNOWN, "CLIENT_BROKE"
+        self._may_be_open = True
+        has_successor = False
+        try:
+            with producer.transaction():
+                self._send(producer, count)
+                aborts = self._chance.random() < ABORTS
+                if aborts or self._chance.random() < FLUSHES:
+                    producer.flush()
+                if aborts:
+                    raise _Abort
+                if self._chance.random() < TAKEOVERS:
+                    producer.flush()
+                    with self._client():
+                        has_successor = True
+            outcome = OK
+        except _Abort:
+            outcome, error = ABORTED, "ABORTED_ON_PURPOSE"
+        except ProducerFailed as problem:
+            error = problem.code.name
+            if not has_successor:
+                raise
+            outcome = ABORTED
+        except ApiError as problem:
+            outcome, error = ABORTED, problem.code.name
+            self._stops.wait(AGAIN_S)
+        finally:
+            self.history.outcomes[number] = outcome
+            self._settle(first, outcome, error, began_ns)
+        self._may_be_open = False
+        return has_successor
+
+    def _send(self, producer: Producer, count: int) -> None:
+        workload = self._workload
+        partitions = self._chance.sample(
+            range(workload.partitions), self._chance.randint(1, workload.partitions)
+        )
+        wall_ms = int(time.time() * 1000)
+        self._sent += count
+        for number in range(count):
+            partition = partitions[number % len(partitions)]
+            stream = self._first_stream + partition
+            value = workload.value(stream, self._streams[partition].send())
+            self.history.send(partition)
+            producer.send(
+                workload.topic, value, workload.key(stream), partition=partition,
+                timestamp_ms=wall_ms,
+            )  # fmt: skip
+
+    def _settle(self, first: list[int], outcome: int, error: str, began_ns: int) -> None:
+        """Store the outcome of the records of a transaction. `first` has the sequence number of the
+        first one in each partition. Records of an aborted transaction may be in the log."""
+        now_ns = time.monotonic_ns()
+        for partition, (stream, begin) in enumerate(zip(self._streams, first, strict=True)):
+            count = len(stream) - begin
+            if not count:
+                continue
+            self._meter.sending(count)
+            if outcome == OK:
+                stream.settle(begin, count, OK, at_ms=self._meter.at_ms(now_ns))
+                self._meter.acknowledge(partition, [(began_ns, count)], now_ns)
+            else:
+                self._meter.give_up(count, error, is_refused=False)

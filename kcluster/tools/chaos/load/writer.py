@@ -1,0 +1,244 @@
+"""The writer threads of a load: each sends records at its rate, and stores their outcomes.
+
+The client reports the results of a partition in the order in which the records were sent. So an
+event (partition, count) belongs to the oldest records in flight, and the writer keeps only
+(time of sending, count) for them. Their sequence numbers follow from the number of known outcomes.
+
+A writer continues through all faults of the cluster. If its client fails, the outcome of all
+records in flight is unknown, and a new client takes over. When too many records are in flight, the
+writer waits. It does not make up for the lost time afterwards.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from typing import Final
+
+import zmq
+
+from kcluster.client.connect import Target
+from kcluster.client.producer import Producer
+from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
+from kcluster.errors import ErrorCode, KclusterError
+from kcluster.tools.chaos.load.client_thread import ClientThread
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
+from kcluster.tools.chaos.load.workload import Workload
+
+IN_FLIGHT_MAX: Final = 50_000
+"""Maximum number of records in flight, for each writer."""
+
+IN_FLIGHT_BYTES: Final = 16 << 20
+"""Maximum size of their values. It is less than the client's buffer, because `send` blocks when
+that is full."""
+
+BURST: Final = 500
+"""Records to send before the results are read again."""
+
+TICK_MS: Final = 5
+
+AGAIN_S: Final = 0.1
+
+REFUSED: Final = frozenset(
+    {
+        ErrorCode.MESSAGE_TOO_LARGE,
+        ErrorCode.RECORD_LIST_TOO_LARGE,
+        ErrorCode.INVALID_RECORD,
+        ErrorCode.INVALID_TIMESTAMP,
+        ErrorCode.INVALID_TOPIC_EXCEPTION,
+        ErrorCode.INVALID_REQUIRED_ACKS,
+        ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+        ErrorCode.POLICY_VIOLATION,
+    }
+)
+"""Errors that depend only on the record. All earlier attempts to send it failed as well, so it is
+certainly not in the log."""
+
+BROKEN: Final = (KclusterError, OSError, zmq.ZMQError)
+"""Errors with which a client may fail during faults of the cluster."""
+
+
+class WriterThread(ClientThread):
+    """The base class of `Writer` and `TransactionWriter`. It writes until the event `stops` is set,
+    or `sends_max` is reached."""
+
+    def __init__(
+        self,
+        number: int,
+        target: Target,
+        workload: Workload,
+        streams: list[Stream],
+        meter: Meter,
+        settings: ProducerSettings,
+        *,
+        rate: float | None,
+        sends_max: int,
+        stops: threading.Event,
+        drain_s: float,
+    ) -> None:
+        """`streams` has those of all writers. `rate`: records per second, None for no limit. After
+        `stops`, the writer may take up to `drain_s` to finish what it has begun."""
+        super().__init__(f"writer-{number}")
+        self.is_full = False
+        """Whether it ended because of `sends_max`."""
+        self._target = target
+        self._workload = workload
+        self._meter = meter
+        self._settings = settings
+        self._rate = rate
+        self._sends_max = sends_max
+        self._stops = stops
+        self._drain_s = drain_s
+        self._number = number
+        self._first_stream = workload.stream(number, 0)
+        self._streams = streams[self._first_stream : self._first_stream + workload.partitions]
+        self._sent = 0
+        self._prepare()
+
+    def _prepare(self) -> None:
+        """Set the attributes of a subclass. The constructor calls this last."""
+        raise NotImplementedError
+
+    @property
+    def _is_over(self) -> bool:
+        return self._stops.is_set() or self.is_full
+
+    def _client(self) -> Producer:
+        return Producer(self._target.reach(), self._settings, allow_auto_create_topics=False)
+
+    def _broke(self, problem: Exception) -> None:
+        self.breaks += 1
+        self.problem = str(problem) or type(problem).__name__
+
+
+class Writer(WriterThread):
+    """Sends records without transactions. At the end, it waits for those in flight."""
+
+    def _prepare(self) -> None:
+        self._waiting: list[deque[tuple[int, int]]] = [deque() for _ in self._streams]
+        """By partition: (time of sending in ns, count) of the records in flight, oldest first."""
+        self._settled = [0] * len(self._streams)
+        """By partition: number of records with a known outcome, or given up."""
+        self._in_flight = 0
+        self._in_flight_max = max(1, min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES // self._workload.size))
+
+    def work(self) -> None:
+        while not self._is_over:
+            try:
+                producer = self._client()
+            except BROKEN as problem:
+                self.problem = str(problem)
+                self._stops.wait(AGAIN_S)
+                continue
+            try:
+                self._write(producer)
+                self._drain(producer)
+            except BROKEN as problem:
+                self._broke(problem)
+                self._give_up_in_flight("CLIENT_BROKE")
+            finally:
+                producer.close()
+        self._give_up_in_flight("NO_ANSWER")
+
+    # --- sending
+
+    def _write(self, producer: Producer) -> None:
+        started, sent_before = time.monotonic(), self._sent
+        while not self._stops.is_set():
+            due = BURST
+            if self._rate is not None:
+                due = int((time.monotonic() - started) * self._rate) - (self._sent - sent_before)
+            room = min(BURST, self._in_flight_max - self._in_flight, self._sends_max - self._sent)
+            if due > room:
+                if self._rate is not None and room < BURST:
+                    # Too many records are in flight. The rate is measured from here on, so that the
+                    # lost time is not made up for.
+                    started, sent_before = time.monotonic(), self._sent + max(room, 0)
+                due = room
+            if self._sent >= self._sends_max:
+                self.is_full = True
+                return
+            if due > 0:
+                self._send(producer, due)
+            self._store_results(producer.poll(0 if due >= BURST else TICK_MS))
+
+    def _send(self, producer: Producer, count: int) -> None:
+        workload, topic, partitions = self._workload, self._workload.topic, len(self._streams)
+        now_ns, wall_ms = time.monotonic_ns(), int(time.time() * 1000)
+        for number in range(self._sent, self._sent + count):
+            partition = number % partitions
+            stream = self._first_stream + partition
+            value = workload.value(stream, self._streams[partition].send())
+            waiting = self._waiting[partition]
+            if waiting and waiting[-1][0] == now_ns:
+                waiting[-1] = now_ns, waiting[-1][1] + 1
+            else:
+                waiting.append((now_ns, 1))
+            producer.send(
+                topic, value, workload.key(stream), partition=partition, timestamp_ms=wall_ms
+            )
+        self._sent += count
+        self._in_flight += count
+        self._meter.sending(count)
+
+    def _drain(self, producer: Producer) -> None:
+        deadline = time.monotonic() + self._drain_s
+        while self._in_flight and time.monotonic() < deadline:
+            self._store_results(producer.poll(TICK_MS))
+
+    # --- results
+
+    def _store_results(self, events: list[Delivered | Failed]) -> None:
+        now_ns = time.monotonic_ns()
+        for event in events:
+            if isinstance(event, Delivered):
+                partition = event.tp.partition
+                first, count = event.base_offset, event.count
+                runs = self._settle(partition, count, OK, first, self._meter.at_ms(now_ns))
+                end_offset = first + count if first >= 0 else -1
+                self._meter.acknowledge(partition, runs, now_ns, end_offset)
+                continue
+            is_refused = event.code in REFUSED or event.partition < 0
+            outcome = FAIL if is_refused else UNKNOWN
+            if event.partition < 0:
+                # The client never found the topic, so it has not sent any record.
+                for partition, waiting in enumerate(self._waiting):
+                    self._settle(partition, sum(count for _, count in waiting), outcome)
+            else:
+                self._settle(event.partition, event.count, outcome)
+            self._meter.give_up(event.count, event.code.name, is_refused=is_refused)
+
+    def _settle(
+        self, partition: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
+    ) -> list[tuple[int, int]]:
+        """Set the outcome of the oldest `count` records in flight of a partition. Returns (time of
+        sending, number of records) for them."""
+        first = self._settled[partition]
+        self._streams[partition].settle(first, count, outcome, base_offset, at_ms)
+        self._settled[partition] = first + count
+        self._in_flight -= count
+        waiting, runs = self._waiting[partition], []
+        while count:
+            sent_ns, size = waiting.popleft()
+            taken = min(size, count)
+            runs.append((sent_ns, taken))
+            count -= taken
+            if taken < size:
+                waiting.appendleft((sent_ns, size - taken))
+        return runs
+
+    def _give_up_in_flight(self, error: str) -> None:
+        """Stop waiting for the records in flight. Their outcome stays unknown."""
+        now_ns = time.monotonic_ns()
+        for partition, waiting in enumerate(self._waiting):
+            count = len(self._streams[partition]) - self._settled[partition]
+            if count:
+                if waiting:
+                    self._meter.waited(partition, waiting[0][0], now_ns)
+                self._meter.give_up(count, error, is_refused=False)
+                self._settled[partition] += count
+            waiting.clear()
+        self._in_flight = 0

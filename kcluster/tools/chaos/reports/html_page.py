@@ -1,0 +1,238 @@
+"""The verdict as one HTML page that needs no other file, for example to attach it to a ticket.
+
+It has no scripts and loads nothing, which its Content-Security-Policy also forbids. Its size has a
+bound, whatever the load and the journal have: `SIZE_MAX` is tested.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from kcluster.basics.model import counted
+from kcluster.observe.process_history import duration
+from kcluster.tools.chaos.judges.findings import Finding
+from kcluster.tools.chaos.judges.marks import REACTIONS
+from kcluster.tools.chaos.reports import chart
+from kcluster.tools.chaos.reports.markup import text
+from kcluster.tools.chaos.reports.report import Course, Report
+from kcluster.tools.chaos.reports.wording import (
+    conclusion,
+    faults_struck,
+    heading,
+    in_order,
+    outages,
+    share_outcomes,
+    warning,
+)
+
+SIZE_MAX: Final = 2 << 20
+"""Upper limit for the size of a page, in bytes. It takes long texts that have to be escaped to come
+near it; an hour of faults has less than 0.5 MB."""
+
+ROWS_MAX: Final = 100
+"""Maximum number of rows in each list."""
+
+OPEN_MAX: Final = 6
+"""How many findings of an anomaly can be seen at once. The others are folded up, so that the time
+line stays in sight."""
+
+TITLES: Final = {
+    "ok": "Nothing was lost",
+    "violated": "A guarantee was broken",
+    "lost": "Acknowledged records were lost",
+    "incomplete": "Not everything could be checked",
+    "untested": "Too few faults struck",
+}
+
+STYLE: Final = """
+:root{--ink:#1d2733;--soft:#5d6b7a;--line:#dde3ea;--paper:#fff;--back:#f4f6f8;--good:#1a7f4b;
+--bad:#c0292b;--warn:#b26a00;--one:#2463b8;--two:#d9822b;--three:#7a4fb5}
+@media(prefers-color-scheme:dark){:root{--ink:#e3e9ef;--soft:#9aa8b7;--line:#34404d;--paper:#1b232c;
+--back:#12181f;--good:#4cc38a;--bad:#ff7b72;--warn:#e3a341;--one:#6ca8f5;--two:#f0a35e;
+--three:#b795ea}}
+*{box-sizing:border-box}
+body{margin:0 auto;max-width:1180px;padding:24px;background:var(--back);color:var(--ink);
+font:15px/1.5 system-ui,sans-serif}
+h1{margin:0;font-size:24px}h2{margin:28px 0 8px;font-size:17px}h3{margin:14px 0 6px;font-size:15px}
+p{margin:4px 0}.soft,.note{color:var(--soft)}
+header{border-left:6px solid var(--mark);padding:4px 0 4px 16px}
+.ok{--mark:var(--good)}.violated,.lost{--mark:var(--bad)}
+.incomplete,.untested{--mark:var(--warn)}.warning{color:var(--warn);font-weight:600}
+dl{display:grid;grid-template-columns:repeat(auto-fit,minmax(125px,1fr));gap:10px;margin:18px 0}
+dl div,figure,table{background:var(--paper);border:1px solid var(--line);border-radius:6px}
+dl div{padding:8px 12px}dt{color:var(--soft);font-size:13px}dd{margin:0;font-size:19px}
+dd.bad{color:var(--bad)}dd small{display:block;font-size:12px;color:var(--soft)}
+figure{margin:0;padding:8px;overflow-x:auto}svg{display:block;width:100%;min-width:760px}
+table{border-collapse:collapse;width:100%;font-size:14px}
+td,th{padding:6px 10px;border-top:1px solid var(--line);text-align:left;vertical-align:top;
+overflow-wrap:anywhere}
+th{border-top:0;color:var(--soft);font-weight:500}td.number{text-align:right;white-space:nowrap}
+ol{margin:0;padding-left:18px}code{font-family:ui-monospace,monospace;overflow-wrap:anywhere}
+summary{cursor:pointer;margin:16px 0 8px;font-weight:600}
+svg text{font:11px system-ui,sans-serif;fill:var(--ink)}svg .label{text-anchor:end}
+svg .axis{text-anchor:middle}svg .note{fill:var(--soft);font-size:10px}
+svg path{fill:none;stroke-width:1.4}svg .grid,svg .tick{stroke:var(--line);stroke-width:1}
+svg .area{fill:var(--one);fill-opacity:.13;stroke:none}svg path.written{stroke:var(--one)}
+svg path.read{stroke:var(--two)}svg path.slow{stroke:var(--three)}
+svg path.median{stroke:var(--good)}
+svg text.written{fill:var(--one)}svg text.read{fill:var(--two)}svg text.slow{fill:var(--three)}
+svg text.median{fill:var(--good)}svg .shade{fill:var(--bad);fill-opacity:.07}
+svg .fault{fill:var(--bad);fill-opacity:.75}svg .wait{fill:var(--warn);fill-opacity:.85}
+svg .inside{fill:var(--paper);pointer-events:none}svg .mark{stroke-width:2}
+svg .election{stroke:var(--one)}svg .isr{stroke:var(--soft)}
+svg .anomaly{stroke:var(--bad);stroke-width:3}
+@media print{body{background:none;padding:0}}
+"""
+
+
+def document(report: Report) -> str:
+    title, style = TITLES.get(report.verdict, report.verdict), report.verdict
+    if report.verdict == "ok" and warning(report):
+        title, style = "No fault struck", "untested"
+    return "\n".join(
+        [
+            "<!doctype html>",
+            '<html lang="en"><head><meta charset="utf-8">',
+            '<meta http-equiv="Content-Security-Policy"'
+            " content=\"default-src 'none'; style-src 'unsafe-inline'\">",
+            '<meta name="viewport" content="width=device-width">',
+            f"<title>{text(title)}: {text(report.load.topic)}</title>",
+            f"<style>{STYLE}</style></head><body>",
+            *_summary(report, title, style),
+            *_anomalies(report),
+            *(_time_line(report, report.course) if report.course is not None else ()),
+            *_rest(report),
+            "</body></html>",
+        ]
+    )
+
+
+def _summary(report: Report, title: str, style: str) -> Iterator[str]:
+    load, sentence = report.load, conclusion(report)
+    yield f'<header class="{text(style)}">'
+    if warning(report):
+        yield f'<p class="warning">Warning: {text(warning(report))}.</p>'
+    elif struck := faults_struck(report):
+        yield f"<p>{text(struck)}.</p>"
+    yield f"<h1>{text(title)}</h1>"
+    yield f"<p>{text(sentence[0].upper() + sentence[1:])}.</p>"
+    begun = ""
+    if report.course is not None:
+        moment = time.localtime(report.course.begun_ms // 1000)
+        begun = f", from {time.strftime('%Y-%m-%d %H:%M:%S %z', moment)}"
+    about = f"{load.seconds:,.1f} s of load on topic {load.topic} of {load.cluster}{begun}"
+    yield f'<p class="soft">{text(about)}</p></header>'
+    yield "<dl>"
+    committed = "committed" if report.transactions is not None else "acknowledged"
+    yield _figure(committed, f"{report.acknowledged:,}", f"of {report.sent:,} sent")
+    for name, count in (
+        ("lost", report.lost),
+        ("duplicated", report.duplicated),
+        ("reordered", report.reordered),
+        ("replicas that differ", report.diverged),
+    ):
+        yield _figure(name, f"{count:,}", is_bad=count > 0)
+    for name, count, note in share_outcomes(report.share) if report.share is not None else ():
+        yield _figure(name, f"{count:,}", note)
+    if report.p50_ms is not None and report.p99_ms is not None:
+        yield _figure(
+            f"time to {'acknowledge' if report.transactions is None else 'commit'}",
+            duration(report.p50_ms),
+            f"99 % within {duration(report.p99_ms)}",
+        )
+    for who, outage in outages(report):
+        total = duration(outage.total_ms) if outage.times else "0 ms"
+        note = f"{outage.times:,} times, at most {duration(outage.longest_ms)}"
+        yield _figure(f"{who} waited", total, note if outage.times > 1 else "")
+    if (code := report.program_exit_code) is not None:
+        yield _figure("exit code of the program", str(code), is_bad=code != 0)
+    yield "</dl>"
+
+
+def _figure(name: str, value: str, note: str = "", *, is_bad: bool = False) -> str:
+    kind = ' class="bad"' if is_bad else ""
+    small = f"<small>{text(note)}</small>" if note else ""
+    return f"<div><dt>{text(name)}</dt><dd{kind}>{text(value)}{small}</dd></div>"
+
+
+def _anomalies(report: Report) -> Iterator[str]:
+    if not report.anomalies:
+        return
+    yield "<h2>What went wrong, and why</h2>"
+    for name, anomaly in in_order(report):
+        yield f"<h3>{text(heading(name, anomaly, report))}</h3>"
+        findings = [finding for finding in report.findings if finding.anomaly == name]
+        if not findings:
+            yield from _table(("example",), [(example,) for example in anomaly.examples])
+            continue
+        yield from _places(findings[:OPEN_MAX])
+        if others := findings[OPEN_MAX:]:
+            yield f"<details><summary>{counted(len(others), 'other place')}</summary>"
+            yield from _places(others)
+            yield "</details>"
+
+
+def _places(findings: Iterable[Finding]) -> Iterator[str]:
+    rows = [(finding.text, finding.causes) for finding in findings]
+    return _table(("what", "cause, the nearest first"), rows)
+
+
+def _time_line(report: Report, course: Course) -> Iterator[str]:
+    yield "<h2>What happened when</h2>"
+    yield f"<figure>{chart.drawing(report, course)}</figure>"
+    if course.faults:
+        count = sum(fault.times for fault in course.faults)
+        yield f"<details><summary>{counted(count, 'time')} when something was broken</summary>"
+        rows = [
+            (*map(_second, (one.begin_ms, one.end_ms)), one.subject, one.text, f"{one.times:,}")
+            for one in course.faults
+        ]
+        yield from _table(("from", "to", "what", "", "times"), rows)
+        yield "</details>"
+    reactions = [mark for mark in course.marks if mark.type in REACTIONS]
+    if reactions:
+        events = sum(mark.events for mark in reactions)
+        yield "<details><summary>"
+        yield f"{counted(events, 'election')} and changes of in-sync replicas</summary>"
+        yield from _table(
+            ("at", "what", "similar ones at that time"),
+            [(_second(each.at_ms), each.text, f"{each.events - 1:,}") for each in reactions],
+        )
+        yield "</details>"
+
+
+def _rest(report: Report) -> Iterator[str]:
+    if report.errors:
+        yield "<h2>Records that were not acknowledged</h2>"
+        rows = sorted(report.errors.items(), key=lambda item: -item[1])
+        yield from _table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
+    if report.notes:
+        yield "<h2>Notes</h2>"
+        yield from _table(("",), [(note,) for note in report.notes])
+    if report.command:
+        yield f"<h2>To repeat it</h2><p><code>{text(report.command)}</code></p>"
+
+
+def _second(at_ms: int | None) -> str:
+    return "" if at_ms is None else f"{at_ms / 1000:,.3f} s"
+
+
+def _table(columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]) -> Iterator[str]:
+    """A table with the first rows."""
+    kept = [*rows]
+    yield "<table>"
+    if any(columns):
+        yield "<tr>" + "".join(f"<th>{text(column)}</th>" for column in columns) + "</tr>"
+    for row in kept[:ROWS_MAX]:
+        yield "<tr>" + "".join(f"<td>{_cell(cell)}</td>" for cell in row) + "</tr>"
+    yield "</table>"
+    if len(kept) > ROWS_MAX:
+        yield f'<p class="soft">and {len(kept) - ROWS_MAX:,} more</p>'
+
+
+def _cell(content: str | list[str]) -> str:
+    if isinstance(content, str):
+        return text(content)
+    return "<ol>" + "".join(f"<li>{text(item)}" for item in content) + "</ol>"

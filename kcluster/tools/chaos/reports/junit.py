@@ -1,0 +1,111 @@
+"""The verdict as JUnit XML, which CI systems show: one test case for each promise.
+
+An anomaly that may happen with these settings fails its case only if it decides the exit code. So
+a promise has a failure if and only if the exit code is 11, and there is an error if not everything
+could be checked. The first case says how many faults struck: it fails with fewer than
+`--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run` has
+a further case, which fails unless it ended with 0.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from kcluster.tools.chaos.judges.findings import OF_SHARE_GROUPS
+from kcluster.tools.chaos.reports.markup import text
+from kcluster.tools.chaos.reports.report import Report
+from kcluster.tools.chaos.reports.wording import (
+    conclusion,
+    details,
+    end_of_program,
+    faults_struck,
+    heading,
+    warning,
+)
+
+CASES: Final = {
+    "no acknowledged record is lost": ("lost-write", "unseen", "partial-commit"),
+    "no record is written twice": ("duplicate",),
+    "records stay in order": ("reordering",),
+    "replicas do not differ": ("diverged-logs", "corrupt-log", "damaged-topic"),
+    "an offset belongs to one record": ("inconsistent-offsets",),
+    "readers get each record, in order": ("poll-skip", "nonmonotonic-poll"),
+    "only sent and committed records can be read": (
+        "foreign-write", "phantom-write", "aborted-read",
+    ),
+}  # fmt: skip
+"""The name of each test case, and the anomalies that it is about."""
+
+SHARE: Final = "each record is accepted once, or archived at the delivery limit"
+"""A further case of a load with a share group."""
+
+GROUPS: Final = "consumer groups keep their promises"
+"""The case for all other anomalies."""
+
+FAULTS: Final = "faults strike during the run"
+
+COMPLETE: Final = "everything could be checked"
+
+PROGRAM: Final = "the program ends with exit code 0"
+
+
+class _Case(NamedTuple):
+    title: str
+    outcome: str
+    """The name of the element for `lines`."""
+    lines: list[str]
+    """Without lines, the case has passed."""
+
+
+def document(report: Report) -> str:
+    cases = [*_cases(report)]
+    outcomes = Counter(case.outcome for case in cases if case.lines)
+    failures, errors, skipped = outcomes["failure"], outcomes["error"], outcomes["skipped"]
+    seconds = f"{report.load.seconds:.3f}"
+    counts = f'tests="{len(cases)}" failures="{failures}" errors="{errors}" time="{seconds}"'
+    lines = [
+        '<?xml version="1.0" encoding="UTF-8"?>',
+        f'<testsuites name="kcluster" {counts}>',
+        f'<testsuite name="{text(report.load.topic)}" {counts} skipped="{skipped}">',
+        *(_element(report, case) for case in cases),
+        "</testsuite>",
+        "</testsuites>",
+    ]
+    return "\n".join(lines)
+
+
+def _cases(report: Report) -> Iterator[_Case]:
+    if struck := faults_struck(report):
+        outcome = "skipped" if warning(report) else "system-out"
+        yield _Case(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
+    cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
+    known = {name for names in cases.values() for name in names}
+    others = tuple(name for name in report.anomalies if name not in known)
+    for title, names in {**cases, GROUPS: others}.items():
+        lines = []
+        for name in names:
+            anomaly = report.anomalies.get(name)
+            if anomaly is not None and (
+                anomaly.is_promised or (name == "lost-write" and report.verdict == "lost")
+            ):
+                lines += [heading(name, anomaly, report), *details(name, anomaly, report)]
+        yield _Case(title, "failure", lines)
+    is_incomplete = report.verdict == "incomplete"
+    lines = [conclusion(report), *report.notes] if is_incomplete else []
+    yield _Case(COMPLETE, "error", lines)
+    if (code := report.program_exit_code) is not None:
+        yield _Case(PROGRAM, "failure", [end_of_program(code)] if code else [])
+    elif report.has_program:
+        yield _Case(PROGRAM, "skipped", [end_of_program(None)])
+
+
+def _element(report: Report, case: _Case) -> str:
+    title, outcome, lines = case
+    begin = f'<testcase classname="kcluster.{text(report.load.topic)}" name="{text(title)}"'
+    if not lines:
+        return f"{begin}/>"
+    content = "\n".join(text(line) for line in lines)
+    message = "" if outcome == "system-out" else f' message="{text(lines[0])}"'
+    return f"{begin}><{outcome}{message}>{content}</{outcome}></testcase>"

@@ -1,0 +1,54 @@
+"""Stores the last verdict, so that `kcluster chaos report` can show it again.
+
+<data home>/.verdict.json                 the last one of all
+<cluster directory>/logs/verdict.json     the last one about this cluster
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kcluster.errors import NotFound, UsageError
+from kcluster.processes.small_files import replace_file
+from kcluster.supervisor_client.find import data_home, has_cluster, locate
+from kcluster.tools.chaos.reports.report import Report
+
+FILE: Final = "verdict.json"
+
+
+def save(report: Report, cluster: str, bootstrap: str | None) -> str:
+    """Store the report in place of the last one. Returns why that failed, or ""."""
+    content = msgspec.json.encode(report)
+    try:
+        data_home().mkdir(parents=True, exist_ok=True)
+        replace_file(_path(None), content)
+        if bootstrap is None and has_cluster(locate(cluster)):  # a temporary one may have ended
+            replace_file(_path(cluster), content)
+    except OSError as error:
+        return f"the verdict could not be stored: {error}"
+    return ""
+
+
+def load(cluster: str | None) -> Report:
+    """The last verdict about this cluster; None for the last one of all. UsageError if there is
+    none."""
+    path = _path(cluster)
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Report)
+    except (FileNotFoundError, NotADirectoryError):
+        where = "" if cluster is None else f" about cluster {cluster}"
+        raise NotFound(
+            f"there is no verdict{where}",
+            "kcluster load, kcluster chaos run and kcluster kill-broker --check store their last"
+            " one",
+            "kcluster load",
+        ) from None
+    except (OSError, msgspec.DecodeError) as error:
+        raise UsageError(f"{path} cannot be read", str(error), "kcluster load") from error
+
+
+def _path(cluster: str | None) -> Path:
+    return data_home() / f".{FILE}" if cluster is None else locate(cluster) / "logs" / FILE

@@ -1,0 +1,300 @@
+"""The result of a load, as `kcluster load` prints it.
+
+The field names are part of the JSON output, so they do not change. `SCHEMA` rises when a field
+changes its meaning.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import counted
+from kcluster.check.anomalies import JEPSEN
+from kcluster.tools.chaos.judges.faults import Fault
+from kcluster.tools.chaos.judges.findings import MAY_FOLLOW, OF_SHARE_GROUPS, Finding
+from kcluster.tools.chaos.judges.marks import Mark
+from kcluster.tools.chaos.judges.records import is_promised
+from kcluster.tools.chaos.judges.verdict import Verdict
+from kcluster.tools.chaos.load.ledger import Meter
+from kcluster.tools.chaos.load.samples import Samples
+from kcluster.tools.chaos.load.waits import Outage
+
+SCHEMA: Final = 1
+
+
+class LoadSettings(msgspec.Struct, frozen=True):
+    """The settings of a load, for its report."""
+
+    cluster: str
+    """Name or bootstrap addresses."""
+    topic: str
+    run: str
+    """Random text at the beginning of all values of this load."""
+    acks: int
+    is_idempotent: bool
+    producers: int
+    readers: int
+    group: str | None
+    rate: float | None
+    """Requested records per second; null for no limit."""
+    value_bytes: int
+    partitions: int
+    seconds: float
+    """Duration of the writing."""
+    has_transactions: bool = False
+
+
+class Figures(msgspec.Struct, frozen=True):
+    """Progress of a running load."""
+
+    seconds: float
+    recent: int
+    """Records acknowledged since the previous figures."""
+    p50_ms: float | None
+    """Time from send to acknowledgement, of the recent records."""
+    p99_ms: float | None
+    sent: int
+    acknowledged: int
+    failed: int
+    unknown: int
+    under_way: int
+    polled: int
+    longest_gap_ms: float
+
+
+class AnomalyReport(msgspec.Struct, frozen=True):
+    count: int
+    """Identical replicas count once."""
+    is_promised: bool
+    """Whether Kafka guarantees that this does not happen, with these settings of the producer and
+    without an unclean election."""
+    examples: list[str]
+    jepsen: str = ""
+    """The name under which Jepsen reports the same; "" if it has none."""
+
+
+class ReplicaReport(msgspec.Struct, frozen=True):
+    partition: int
+    broker: int
+    is_leader: bool
+    is_in_sync: bool
+    records: int
+    """Records of this load in the replica."""
+    end_offset: int
+    """Exclusive end of the part that was read; -1 if nothing was read."""
+    problem: str
+    """Why the replica was not read to its end; "" if it was."""
+
+
+class TransactionCounts(msgspec.Struct, frozen=True):
+    committed: int
+    aborted: int
+    unknown: int
+    """Transactions that a failed client has left behind: each may be committed or not."""
+
+
+class ShareCounts(msgspec.Struct, frozen=True):
+    """The records of the load by what became of them in its share group."""
+
+    delivery_limit: int
+    accepted: int = 0
+    """A broker has confirmed the acceptance."""
+    archived: int = 0
+    """A member has seen the last permitted delivery."""
+    probably_accepted: int = 0
+    """The result of the acceptance is unknown, and the group's start offset has passed them."""
+    probably_archived: int = 0
+    """Members release these records every time, and have not seen the last permitted delivery. It
+    may have been in a response that was lost."""
+    unexplained: int = 0
+    """The start offset has passed them, though no member has accepted them or seen their last
+    permitted delivery. Enough responses were lost that this may be correct."""
+    unfinished: int = 0
+    """The start offset has not passed them."""
+
+    @property
+    def is_complete(self) -> bool:
+        return not (self.unexplained or self.unfinished)
+
+
+class Course(msgspec.Struct, frozen=True):
+    """What happened during the load. Times are in ms since `begun_ms`."""
+
+    begun_ms: int
+    """The beginning of the writing by the wall clock, in ms since 1970."""
+    samples: Samples
+    faults: list[Fault] = []
+    """What was broken, and when."""
+    marks: list[Mark] = []
+    """Elections and changes of ISRs of the topic, and anomalies."""
+
+
+class Report(msgspec.Struct, frozen=True):
+    schema: int
+    verdict: str
+    """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
+    which can happen with acks=1; incomplete: not everything could be checked; untested: nothing
+    was wrong, but fewer than `min_faults` faults struck."""
+    load: LoadSettings
+    records_per_s: float
+    """Acknowledged records per second; with acks=0, sent records."""
+    p50_ms: float | None
+    """Time from send to acknowledgement, precise to 2 %; null with acks=0."""
+    p99_ms: float | None
+    longest_gap_ms: float | None
+    """Longest time without an acknowledgement while records were in flight."""
+    longest_partition_gap_ms: float | None
+    """The same for a single partition."""
+    sent: int
+    acknowledged: int
+    failed: int
+    """Records that were refused, and are certainly not in the log."""
+    unknown: int
+    """Records that may have been written or not. With acks=0, all that did not fail."""
+    unknown_written: int
+    """Unknown records that were found in the log."""
+    lost: int
+    """Acknowledged records (with acks=0: sent ones) that an in-sync replica lacks."""
+    duplicated: int
+    reordered: int
+    expired: int
+    """Acknowledged records that retention has deleted."""
+    polled: int
+    repeated: int
+    """Records that readers received more than once."""
+    errors: dict[str, int]
+    """Number of records that were not acknowledged, by error."""
+    anomalies: dict[str, AnomalyReport]
+    replicas: list[ReplicaReport]
+    notes: list[str]
+    """Waits that exceeded their time limit, and parts that could not be checked."""
+    transactions: TransactionCounts | None = None
+    """With transactions, only committed records count as acknowledged."""
+    findings: list[Finding] = []
+    """Where the anomalies are, with their causes."""
+    writers_waited: Outage | None = None
+    """The time in which sent records were not acknowledged; null with acks=0, and also with
+    transactions, which take longer anyway."""
+    readers_waited: Outage | None = None
+    """The time in which acknowledged records did not reach the readers; null in the same cases, and
+    without readers."""
+    course: Course | None = None
+    diverged: int = 0
+    """Replicas whose log differs from that of another replica in sync."""
+    command: str = ""
+    """The command that repeats the run."""
+    program_exit_code: int | None = None
+    """That of the program of `kcluster chaos run`; null without one, or if it had to be stopped."""
+    share: ShareCounts | None = None
+    """Null unless the readers were members of a share group."""
+    faults_struck: int | None = None
+    """How many faults struck while the program ran, or else the load. Null if the journal of the
+    cluster cannot be read, as with `--bootstrap`."""
+    min_faults: int = 0
+    has_program: bool = False
+
+    @property
+    def lacks_faults(self) -> bool:
+        return (self.faults_struck or 0) < self.min_faults
+
+
+def with_faults(report: Report, struck: int, min_faults: int, *, has_program: bool) -> Report:
+    """The report with the number of faults that struck. With too few, it is not ok."""
+    is_untested = report.verdict == "ok" and struck < min_faults
+    return msgspec.structs.replace(
+        report,
+        verdict="untested" if is_untested else report.verdict,
+        faults_struck=struck,
+        min_faults=min_faults,
+        has_program=has_program,
+    )
+
+
+def make_report(
+    load: LoadSettings,
+    meter: Meter,
+    verdict: Verdict,
+    replicas: list[ReplicaReport],
+    notes: list[str],
+    repeated: int,
+    *,
+    is_settled: bool,
+    transactions: TransactionCounts | None = None,
+    findings: Sequence[Finding] = (),
+    course: Course | None = None,
+    without_promise: Collection[int] = (),
+    share: ShareCounts | None = None,
+    has_lost_share_state: bool = False,
+    command: str = "",
+) -> Report:
+    """`is_settled`: at the end, every partition had a leader and a full ISR, and the readers had
+    reached the end. `without_promise` has the partitions that had an unclean election.
+    `has_lost_share_state`: the state topic of share groups had one."""
+    is_acknowledging = load.acks != 0
+    has_waits = is_acknowledging and transactions is None
+    found = verdict.anomalies
+    anomalies = {
+        name: AnomalyReport(
+            count,
+            is_promised(name, load.acks, is_idempotent=load.is_idempotent)
+            and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise})
+            and not (name in OF_SHARE_GROUPS and has_lost_share_state),
+            found.examples[name],
+            JEPSEN.get(name, ""),
+        )
+        for name, count in sorted(found.counts.items())
+    }
+    unread = Counter(replica.problem for replica in replicas if replica.problem)
+    notes = [*notes]
+    notes += [f"{counted(count, 'replica')}: {why}" for why, count in sorted(unread.items())]
+    scanned = {replica.partition for replica in replicas if replica.end_offset >= 0}
+    is_led = scanned >= {replica.partition for replica in replicas if replica.is_leader}
+    word = "ok"
+    if any(anomaly.is_promised for anomaly in anomalies.values()):
+        word = "violated"
+    elif verdict.lost and is_acknowledging:
+        word = "lost"
+    elif not is_settled or not is_led or (share is not None and not share.is_complete):
+        word = "incomplete"
+    count = meter.acknowledged
+    return Report(
+        SCHEMA,
+        word,
+        load,
+        round(count / load.seconds, 1) if load.seconds else 0.0,
+        _ms(meter.latencies.percentile(0.5)) if is_acknowledging else None,
+        _ms(meter.latencies.percentile(0.99)) if is_acknowledging else None,
+        _ms(meter.longest_gap_ns / 1e6) if is_acknowledging else None,
+        _ms(meter.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
+        meter.sent,
+        count if is_acknowledging else 0,
+        meter.failed,
+        meter.unknown if is_acknowledging else meter.sent - meter.failed,
+        verdict.unknown_written,
+        verdict.lost,
+        verdict.duplicated,
+        verdict.reordered,
+        verdict.expired,
+        meter.polled,
+        repeated,
+        meter.errors,
+        anomalies,
+        replicas,
+        notes,
+        transactions,
+        [*findings],
+        meter.writer_waits.outage() if has_waits else None,
+        meter.reader_waits.waits.outage() if has_waits and load.readers else None,
+        course,
+        found.counts.get("diverged-logs", 0),
+        command,
+        share=share,
+    )
+
+
+def _ms(value: float | None) -> float | None:
+    return None if value is None else round(value, 2)

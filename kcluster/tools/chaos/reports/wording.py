@@ -1,0 +1,149 @@
+"""The sentences of a verdict, for text, JSON, HTML and JUnit XML."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import counted
+from kcluster.observe.process_history import duration
+from kcluster.tools.chaos.judges.findings import OF_SHARE_GROUPS, WORDS
+from kcluster.tools.chaos.load.waits import SERVICE_MS, Outage
+from kcluster.tools.chaos.reports.report import AnomalyReport, Report, ShareCounts
+
+SHOWN_MAX: Final = 10
+"""How many findings of one anomaly are printed."""
+
+
+def faults_struck(report: Report) -> str:
+    """The sentence with which each form of the verdict begins; "" if faults were not counted."""
+    count = report.faults_struck
+    if count is None:
+        return ""
+    text = f"{counted(count, 'fault') if count else 'no fault'} struck while the"
+    text += " program ran" if report.has_program else " load ran"
+    if report.lacks_faults:
+        return f"{text}, but --min-faults is {report.min_faults:,}"
+    return text if count else f"{text}, so this run says nothing about failures"
+
+
+def warning(report: Report) -> str:
+    """The same sentence if no fault struck, or too few; otherwise ""."""
+    return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
+
+
+def as_json(report: Report) -> dict[str, object]:
+    """The fields of the report. The number of faults and the warning about it come first."""
+    return {
+        "schema": report.schema,
+        "faults_struck": report.faults_struck,
+        "warning": warning(report) or None,
+        **msgspec.structs.asdict(report),
+    }
+
+
+def end_of_program(code: int | None) -> str:
+    """`code` is None for a program that had to be stopped."""
+    if code is None:
+        return "the program still ran at the end, and was stopped"
+    return f"the program ended with exit code {code}"
+
+
+def conclusion(report: Report) -> str:
+    match report.verdict:
+        case "untested":
+            return "no acknowledged record is missing, but too few faults struck"
+        case "ok" if report.load.acks == 0:
+            return "no record was acknowledged, so none can be missing"
+        case "ok" if report.anomalies:
+            return "no acknowledged record is missing"
+        case "ok" if (share := report.share) is not None:
+            text = "every acknowledged record was accepted, or archived at the delivery limit"
+            unproven = share.probably_accepted + share.probably_archived
+            return f"{text}; for {unproven:,} that cannot be proven" if unproven else text
+        case "incomplete" if report.share is not None and not report.share.is_complete:
+            return "not every record is known to be accepted, or archived at the delivery limit"
+        case "ok" if report.transactions is not None:
+            return "every committed record can be read, and no aborted one"
+        case "ok":
+            return "every acknowledged record is there once, and in order"
+        case "violated":
+            return "a guarantee does not hold"
+        case "lost":
+            return f"missing: {counted(report.lost, 'acknowledged record')}"
+    return (
+        "some replicas were not in sync or could not be read; the others lack no acknowledged"
+        " record"
+    )
+
+
+def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
+    """What became of the records in a share group: a name, a number, and an explanation."""
+    yield "accepted", share.accepted, "a broker has confirmed it"
+    yield "archived", share.archived, f"after {share.delivery_limit} deliveries"
+    for each in (
+        ("probably accepted", share.probably_accepted, "no confirmation has arrived"),
+        ("probably archived", share.probably_archived, "no member has seen the last delivery"),
+        ("unexplained", share.unexplained, "skipped, unless lost responses had their deliveries"),
+        ("unfinished", share.unfinished, "neither accepted nor archived at the end"),
+    ):
+        if each[1]:
+            yield each
+
+
+def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:
+    """The anomalies by name: first those that break a promise, and lost records before others."""
+    order = [*WORDS]
+    return sorted(
+        report.anomalies.items(),
+        key=lambda item: (
+            not item[1].is_promised,
+            order.index(item[0]) if item[0] in WORDS else len(order),
+        ),
+    )
+
+
+def heading(name: str, anomaly: AnomalyReport, report: Report) -> str:
+    """The name of an anomaly, its published name, how often it was found, and whether it may
+    happen."""
+    published = f" ({anomaly.jepsen} in Jepsen)" if anomaly.jepsen not in ("", name) else ""
+    text = f"{name}{published}: {anomaly.count:,}"
+    return text if anomaly.is_promised else f"{text}, which can happen {_when(name, report)}"
+
+
+def _when(name: str, report: Report) -> str:
+    if report.load.acks != -1 and name not in OF_SHARE_GROUPS:
+        return f"with acks={report.load.acks}"
+    if name in ("duplicate", "reordering"):
+        return "with a producer that is not idempotent"
+    return "after an unclean election, and when all replicas lose data"
+
+
+def details(name: str, anomaly: AnomalyReport, report: Report) -> Iterator[str]:
+    """Where an anomaly is, and its cause."""
+    findings = [str(finding) for finding in report.findings if finding.anomaly == name]
+    yield from findings[:SHOWN_MAX]
+    if len(findings) > SHOWN_MAX:
+        yield f"and in {counted(len(findings) - SHOWN_MAX, 'other place')}"
+    if not findings:
+        yield from anomaly.examples
+
+
+def outages(report: Report) -> list[tuple[str, Outage]]:
+    """The times without service of the writers and of the readers, as far as they are known."""
+    both = ("writers", report.writers_waited), ("readers", report.readers_waited)
+    return [(who, outage) for who, outage in both if outage is not None]
+
+
+def waited(outage: Outage) -> str:
+    """The time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
+    if not outage.times:
+        return f"never for {SERVICE_MS} ms or more"
+    if outage.times == 1:
+        return duration(outage.total_ms)
+    return (
+        f"{duration(outage.total_ms)} in {outage.times:,} parts, the longest"
+        f" {duration(outage.longest_ms)}"
+    )

@@ -1,0 +1,236 @@
+"""Runs a scenario: breaks a cluster while a checked load and a program of the user use it.
+
+`kcluster chaos run` calls `run_scenario`, and `Cluster.chaos` has a worker process call it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import random
+import threading
+import time
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.basics.quantities import milliseconds
+from kcluster.cluster import Cluster
+from kcluster.cluster.of_run import ClusterOfRun, Run
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.observe.files.verify import verify
+from kcluster.observe.files.verify_target import target_of
+from kcluster.processes.waiting import wall_ms
+from kcluster.processes.worker import Interrupts
+from kcluster.supervisor_client.find import recorded_cluster
+from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.reports import last_verdict
+from kcluster.tools.chaos.reports.report import AnomalyReport, Report
+from kcluster.tools.chaos.reports.wording import as_json, end_of_program
+from kcluster.tools.chaos.scenarios.program import end_program, started_program
+from kcluster.tools.chaos.scenarios.scenario import Scenario, find
+from kcluster.tools.chaos.scenarios.steps import Steps
+
+TOPIC: Final = "kcluster-chaos"
+"""The topic of the checked load."""
+
+TOPICS_NAMED: Final = 10
+
+DAMAGES_NAMED: Final = 10
+
+WATCH_S: Final = 0.005
+"""How often a thread checks whether the run is over."""
+
+
+class ScenarioOptions(msgspec.Struct, frozen=True, kw_only=True):
+    scenario: str
+    """The name of a scenario, or the path of its file."""
+    seed: int
+    cluster: str | None = None
+    """The name of a running cluster. None starts a new one, which ends with the run."""
+    brokers: int = 3
+    """The size of a new cluster."""
+    program: list[str] = []
+    duration_ms: int | None = None
+    """None lasts until the program ends, and without a program as long as the scenario says."""
+    min_faults: int = 0
+    acks: int = -1
+    command: str = ""
+    """The command line that repeats the run, for the report."""
+
+
+class Begun(msgspec.Struct, frozen=True):
+    """The load is running, and the first step may follow."""
+
+    about: str
+
+
+class StepRan(msgspec.Struct, frozen=True):
+    at_ms: int
+    """When the command took effect, by the wall clock."""
+    elapsed_ms: int
+    """The same moment since the beginning of the load."""
+    command: str
+    problem: str
+    """Why the command failed or does not count; "" otherwise."""
+
+
+class Verifying(msgspec.Struct, frozen=True):
+    """The files of the cluster are being checked, because the program has created topics."""
+
+    partition: str
+    checked_bytes: int
+    total_bytes: int
+
+
+Progress = Begun | StepRan | Verifying | str
+"""A text is a note for the user."""
+
+
+def random_seed() -> int:
+    return random.SystemRandom().getrandbits(32)
+
+
+def run_scenario(
+    options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
+) -> Report:
+    """Run the scenario, repair the cluster, and return the report, which is also stored for
+    `kcluster chaos report`. Raises UsageError when the run cannot begin."""
+    scenario = find(options.scenario)
+    duration_ms: float | None = options.duration_ms
+    if duration_ms is None:
+        duration_ms = math.inf if options.program else milliseconds(scenario.duration)
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(_cluster(options, scenario))
+        load = Load(_plan(options, scenario), cluster.name, options.command)
+        load.prepare()
+        end = _End()
+
+        def on_step(at_ms: int, command: str, problem: str) -> None:
+            if not problem and end.at_ms is not None and at_ms > end.at_ms:
+                problem = "after the end of the run, so it does not count"
+            on_progress(StepRan(at_ms, at_ms - load.meter.begun_ms, command, problem))
+
+        def is_writing() -> bool:
+            return load.meter.acknowledged > 0
+
+        steps = Steps(scenario, cluster.name, TOPIC, options.seed, on_step, is_writing)
+        stack.callback(steps.close)
+        program = None
+        if options.program:  # It starts as late as it can, which is before the threads of the load.
+            program = stack.enter_context(started_program(options.program, cluster))
+            stack.callback(end_program, program)
+        interrupted = stack.enter_context(interrupts())
+        load.start()
+        on_progress(Begun(scenario.about))
+        ends_s = time.monotonic() + duration_ms / 1000
+        end.watch(
+            lambda: (
+                interrupted.is_set()
+                or time.monotonic() >= ends_s
+                or (program is not None and program.poll() is not None)
+            )
+        )
+        steps.run(lambda: end.at_ms is not None)
+        code = None if program is None else end_program(program)
+        steps.repair()
+        load.finish()
+        report = load.judge(end.at_ms, has_program=program is not None)
+        if program is not None:
+            report = with_program(report, code, *_check_program_topics(cluster, on_progress))
+        if problem := last_verdict.save(report, cluster.name, None):
+            on_progress(problem)
+    return report
+
+
+def run_scenario_to_json(
+    options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
+) -> dict[str, object]:
+    """Like `run_scenario`, but return the report in the plain values of its JSON output."""
+    fields: dict[str, object] = msgspec.to_builtins(
+        as_json(run_scenario(options, on_progress, interrupts))
+    )
+    return fields
+
+
+def _cluster(options: ScenarioOptions, scenario: Scenario) -> Cluster:
+    if options.cluster is not None:
+        directory, _ = recorded_cluster(options.cluster)
+        return ClusterOfRun(Run(str(directory), []))
+    # What kcluster promises holds from two in-sync replicas on (docs/guarantees.md).
+    config = {"min.insync.replicas": min(options.brokers, 2), **scenario.config}
+    return Cluster(options.brokers, config, name=f"chaos-{os.getpid()}")
+
+
+def _plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
+    load = scenario.load
+    return LoadPlan(
+        TOPIC,
+        acks=options.acks,
+        rate=load.rate,
+        duration_s=None,
+        producers=load.producers,
+        readers=load.readers,
+        group=load.group,
+        has_transactions=load.transactions and options.acks == -1,  # they need acks=all
+        has_share_group=load.share,
+        min_faults=options.min_faults,
+    )
+
+
+class _End:
+    """The end of a run. A thread notes its time, because a command of a step may be under way then,
+    whose fault comes too late to count."""
+
+    def __init__(self) -> None:
+        self.at_ms: int | None = None
+        """By the wall clock; None while the run goes on."""
+
+    def watch(self, is_over: Callable[[], bool]) -> None:
+        """`at_ms` becomes the last time at which the run was seen to go on, so that a thread that
+        is late never lets a fault count."""
+
+        def wait() -> None:
+            seen_ms, now_ms = 0, wall_ms()
+            while not is_over():
+                time.sleep(WATCH_S)
+                seen_ms, now_ms = now_ms, wall_ms()
+            self.at_ms = seen_ms
+
+        threading.Thread(target=wait, name="end of the run", daemon=True).start()
+
+
+def with_program(report: Report, code: int | None, topics: list[str], damage: list[str]) -> Report:
+    """The report with the exit code of the program, which is None if it had to be ended, and with
+    the damage in its topics."""
+    notes = [*report.notes]
+    if damage:
+        anomaly = AnomalyReport(len(damage), True, damage[:DAMAGES_NAMED])
+        anomalies = {**report.anomalies, "damaged-topic": anomaly}
+        report = replace(report, verdict="violated", anomalies=anomalies)
+    elif topics:
+        names = ", ".join(topics[:TOPICS_NAMED]) + (", ..." if len(topics) > TOPICS_NAMED else "")
+        notes.append(
+            f"topics of the program ({names}): all replicas are equal and undamaged; only the"
+            " program knows which records were acknowledged"
+        )
+    return replace(report, notes=[*notes, end_of_program(code)], program_exit_code=code)
+
+
+def _check_program_topics(
+    cluster: Cluster, on_progress: Callable[[Progress], None]
+) -> tuple[list[str], list[str]]:
+    """Return the topics of the program, and where their replicas are damaged or differ."""
+    topics = {partition.topic for partition in cluster.status().partitions}
+    topics -= {TOPIC, *INTERNAL_TOPICS}
+    if not topics:
+        return [], []
+    checked = verify(target_of(cluster.name), lambda *figures: on_progress(Verifying(*figures)))
+    return sorted(topics), [
+        f"{damage.topic}-{damage.partition} on broker {damage.broker}: {damage.what}"
+        for damage in checked.damage
+        if damage.topic in topics
+    ]

@@ -1,0 +1,266 @@
+"""Reads scenarios: files that say which commands break a cluster, and when.
+
+    about = "The leader of a partition is killed again and again."
+
+    [[steps]]
+    when = "the load is writing"
+    every = "5s"
+    run = "kill-broker {leader} --restart-after 2s"
+
+A step has `at`, `after`, `every` or `when`. It runs commands of kcluster, without the name
+of a cluster. Names in braces stand for brokers, and are found out when the command runs: see
+`ROLES`. A time may be a range, such as "3s..8s", from which each run of the scenario chooses.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import tomllib
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from random import Random
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import NO_LEADER
+from kcluster.basics.quantities import milliseconds
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.observe.files.encodings import decoded
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+
+SHIPPED: Final = Path(__file__).with_name("scenarios")
+"""The directory of the scenarios that belong to kcluster."""
+
+ROLES: Final = {
+    "leader": "the broker that leads the first partition of the checked load",
+    "follower": "another broker that has an in-sync replica of it",
+    "others": "all running brokers that the command has not named yet, with commas",
+    "random": "any running broker",
+    "topic": "the topic of the checked load",
+}
+"""What may stand in braces. `{leader orders-0}` and `{follower orders-0}` name another partition.
+"""
+
+LOAD_IS_WRITING: Final = "the load is writing"
+"""The state from the first acknowledged record of the checked load on. A fault that strikes earlier
+could not lose anything."""
+
+STEPS_MAX: Final = 1_000
+FILE_BYTES_MAX: Final = 1 << 20
+
+_ROLE: Final = re.compile(r"\{\s*([^\s{}]*)\s*([^{}]*?)\s*\}")
+_TIMES: Final = ("at", "every", "after", "when")
+_NUMBERS: Final = {"no": 0, "one": 1, "two": 2, "three": 3}
+_PARTITION: Final = re.compile(r"\S+-\d+")
+_ISR: Final = re.compile(r"(\S+-\d+) has (?:no leader|(\w+) in-sync replicas?)", re.IGNORECASE)
+_BROKER: Final = re.compile(r"(?:broker )?(\d+) is (down|running)", re.IGNORECASE)
+_ALL_IN_SYNC: Final = "all replicas are in sync"
+
+
+class LoadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
+    """How the checked load writes and reads, like the options of `kcluster load`."""
+
+    rate: float = 1000.0
+    producers: int = 1
+    readers: int = 1
+    group: str | None = None
+    transactions: bool = False
+    share: bool = False
+
+
+class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    run: str | list[str]
+    """One command or several, which run one after the other."""
+    at: str = ""
+    """Time since the beginning."""
+    after: str = ""
+    """Time since the end of the previous step."""
+    every: str = ""
+    """The time from one run to the next. The first one is at `at` or `when`, or after this
+    time."""
+    when: str = ""
+    """Runs when this state is reached: see `is_reached` and `LOAD_IS_WRITING`."""
+
+    @property
+    def waits_for_load(self) -> bool:
+        return self.when.lower().split() == LOAD_IS_WRITING.split()
+
+    @property
+    def commands(self) -> list[str]:
+        return [self.run] if isinstance(self.run, str) else self.run
+
+
+class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    steps: list[Step]
+    about: str = ""
+    duration: str = "30s"
+    """How long it lasts if the command does not say it."""
+    config: dict[str, str | int | float | bool] = {}
+    """Settings of the brokers, if a cluster is started for it. By default, `min.insync.replicas` is
+    2."""
+    load: LoadOptions = LoadOptions()
+
+
+def shipped() -> dict[str, Scenario]:
+    """The scenarios that belong to kcluster, by name."""
+    return {path.stem: read(path) for path in sorted(SHIPPED.glob("*.toml"))}
+
+
+def find(name: str) -> Scenario:
+    """A scenario by its name or the path of its file. Raises UsageError when there is none, or when
+    it has a mistake."""
+    return read(path_of(name))
+
+
+def path_of(name: str) -> Path:
+    """The file of a scenario. Raises UsageError when there is none."""
+    plain = name.strip().lower().replace("_", "-").removesuffix(".toml")
+    for path in (Path(name), *SHIPPED.glob("*.toml")):
+        if path.is_file() and (path == Path(name) or path.stem == plain):
+            return path
+    names = ", ".join(sorted(each.stem for each in SHIPPED.glob("*.toml")))
+    raise InvalidInput(
+        f"there is no scenario {name!r}",
+        f"it is neither a file nor one of {names}",
+        "kcluster chaos ls",
+    )
+
+
+def text_of(path: Path) -> str:
+    """The content of a scenario's file. Raises UsageError when it is too large or no text."""
+    if path.stat().st_size > FILE_BYTES_MAX:
+        raise _mistake(path, f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
+    return decoded(path.read_bytes(), str(path))
+
+
+def read(path: Path) -> Scenario:
+    """Read a file. Raises UsageError when it has a mistake."""
+    try:
+        scenario = msgspec.convert(tomllib.loads(text_of(path)), Scenario)
+        _check(scenario)
+    except (tomllib.TOMLDecodeError, msgspec.ValidationError, ValueError) as error:
+        raise _mistake(path, str(error)) from None
+    return scenario
+
+
+def _mistake(path: Path, why: str) -> UsageError:
+    return InvalidInput(f"{path} is not a scenario", why, "kcluster chaos show kill-leader")
+
+
+def _check(scenario: Scenario) -> None:
+    """Raise ValueError or UsageError for a mistake that the types of the fields do not exclude."""
+    if not 0 < len(scenario.steps) <= STEPS_MAX:
+        raise ValueError(f"it needs between 1 and {STEPS_MAX:,} steps")
+    milliseconds(scenario.duration)
+    if scenario.load.share and (scenario.load.group is not None or scenario.load.readers < 1):
+        raise ValueError("a load with share needs readers, and makes a group of its own")
+    for number, step in enumerate(scenario.steps, 1):
+        times = [name for name in _TIMES if getattr(step, name)]
+        if len(times) != 1 and times not in (["at", "every"], ["every", "when"]):
+            raise ValueError(
+                f"step {number} needs one of {', '.join(_TIMES)}, or every with at or when"
+            )
+        for name in times:
+            text = getattr(step, name)
+            if name != "when":
+                chosen_ms(text, Random(0))
+            elif not step.waits_for_load:
+                _condition(text)
+        for command in step.commands:
+            if not shlex.split(command):
+                raise ValueError(f"step {number} has an empty command")
+            for role, partition in _ROLE.findall(command):
+                if role not in ROLES:
+                    raise ValueError(
+                        f"step {number} names {{{role}}}; there are {', '.join(ROLES)}"
+                    )
+                if partition and not _PARTITION.fullmatch(partition):
+                    raise ValueError(f"{partition!r} does not name a partition, as orders-0 does")
+
+
+def chosen_ms(text: str, random: Random) -> int:
+    """A time, or one from a range such as 3s..8s."""
+    first, dots, last = text.partition("..")
+    least = milliseconds(first)
+    return random.randint(least, max(least, milliseconds(last))) if dots else least
+
+
+# --- roles and states -----------------------------------------------------------------------
+
+
+def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) -> list[str]:
+    """The words of a command, with brokers in place of their roles. Raises UsageError when a role
+    has no broker now."""
+    named: set[int] = set()
+
+    def replace(found: re.Match[str]) -> str:
+        role, partition = found.groups()
+        if role == "topic":
+            return topic
+        running = [broker.id for broker in state.brokers if broker.state == "running"]
+        candidates: Iterable[int]
+        if role in ("leader", "follower"):
+            of = partition or f"{topic}-0"
+            status = _partition(of, state)
+            leader = NO_LEADER if status is None else status.leader
+            isr = [] if status is None else status.isr
+            candidates = {leader} - {NO_LEADER} if role == "leader" else {*isr} - {leader}
+        else:
+            candidates = running
+        ids = sorted(set(candidates) - (named if role != "leader" else set()))
+        if not ids:
+            raise UsageError(f"no broker is now {found[0]}", ROLES[role])
+        if role != "others":
+            ids = [random.choice(ids)]
+        named.update(ids)
+        return ",".join(map(str, ids))
+
+    return shlex.split(_ROLE.sub(replace, command))
+
+
+def _partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
+    return next(
+        (each for each in state.partitions if f"{each.topic}-{each.partition}" == text), None
+    )
+
+
+def is_reached(condition: str, state: ClusterSnapshot, topic: str) -> bool:
+    """Whether the cluster is in a state such as:
+
+    orders-0 has no leader
+    orders-0 has one in-sync replica
+    broker 2 is down
+    all replicas are in sync
+    """
+    return _condition(condition.replace("{topic}", topic))(state)
+
+
+def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
+    plain = " ".join(text.split())
+    if plain.lower() == _ALL_IN_SYNC:
+        return lambda state: not any(each.is_under_replicated for each in state.partitions)
+    if found := _BROKER.fullmatch(plain):
+        id, is_down = int(found[1]), found[2].lower() == "down"
+        return lambda state: any(
+            broker.id == id and (broker.state != "running") == is_down for broker in state.brokers
+        )
+    if found := _ISR.fullmatch(plain):
+        partition, number = found.groups()
+        wanted = -1
+        if number is not None:
+            wanted = _NUMBERS.get(number.lower(), int(number) if number.isdecimal() else -2)
+        if wanted > -2:
+            return lambda state: _has(_partition(partition, state), wanted)
+    raise ValueError(
+        f"{text!r} is no state of a cluster; states are like 'orders-0 has no leader', 'orders-0"
+        f" has one in-sync replica', 'broker 2 is down', '{_ALL_IN_SYNC}' or '{LOAD_IS_WRITING}'"
+    )
+
+
+def _has(partition: PartitionStatus | None, in_sync: int) -> bool:
+    """Whether a partition has this many in-sync replicas; -1 asks whether it has no leader."""
+    if partition is None:
+        return False
+    return partition.is_offline if in_sync < 0 else len(partition.isr) == in_sync

@@ -1,0 +1,162 @@
+"""Runs the steps of a scenario against a cluster, while other threads write to it."""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from collections.abc import Callable
+from random import Random
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.interpreter import command, environment
+from kcluster.errors import UsageError
+from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.processes.journal import last_events
+from kcluster.processes.waiting import wall_ms
+from kcluster.processes.workdir import locate
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
+from kcluster.tools.chaos.judges.faults import effect_ms
+from kcluster.tools.chaos.scenarios.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
+from kcluster.wire.events import ClusterEvent
+
+POLL_S: Final = 0.1
+"""How often states are compared with the conditions of steps."""
+
+FIRST_POLL_S: Final = 0.01
+"""The same in the first second, until the load is writing, so that the first step begins early."""
+
+END_S: Final = 30.0
+"""How long a command may go on when the scenario is over."""
+
+EVENTS_FIRST: Final = 256
+"""How many events are read at first to find those of a command."""
+
+
+class Due(msgspec.Struct):
+    """A step that is still to run."""
+
+    step: Step
+    at_s: float | None
+    """Time since the beginning; None for one that waits for a state or for the step before it."""
+
+
+class Steps:
+    def __init__(
+        self,
+        scenario: Scenario,
+        cluster: str,
+        topic: str,
+        seed: int,
+        note: Callable[[int, str, str], None],
+        is_writing: Callable[[], bool],
+    ) -> None:
+        """`note` is called for each command: with the wall clock time in ms at which it took
+        effect, its text, and why it failed, or an empty text. `is_writing` says whether a record of
+        the load was acknowledged."""
+        self._cluster = cluster
+        self._topic = topic
+        self._random = Random(seed)
+        self._note = note
+        self._is_writing = is_writing
+        self._begun = 0.0
+        self._due = [Due(step, self._first_s(step)) for step in scenario.steps]
+        self._control = connect(cluster)
+        self._servers = BusClient()
+
+    def _first_s(self, step: Step) -> float | None:
+        text = step.at or step.every
+        return chosen_ms(text, self._random) / 1000 if text and not step.when else None
+
+    def run(self, is_over: Callable[[], bool]) -> None:
+        """Run the steps until `is_over`. Steps that are due at the same time run in their order."""
+        self._begun = time.monotonic()
+        while not is_over():
+            now_s = time.monotonic() - self._begun
+            poll_s = POLL_S if self._is_writing() or now_s > 1 else FIRST_POLL_S
+            due = next((each for each in self._due if self._is_due(each, now_s)), None)
+            if due is None:
+                time.sleep(poll_s)
+                continue
+            for text in due.step.commands:
+                if not is_over():
+                    self._run(text, is_over)
+            self._schedule_next(due)
+
+    def _is_due(self, due: Due, now_s: float) -> bool:
+        if due.at_s is not None:
+            return now_s >= due.at_s
+        if due.step.waits_for_load:
+            return self._is_writing()
+        return bool(due.step.when) and is_reached(due.step.when, self._state(), self._topic)
+
+    def _schedule_next(self, due: Due) -> None:
+        now_s = time.monotonic() - self._begun
+        place = self._due.index(due)
+        if place + 1 < len(self._due):
+            following = self._due[place + 1]
+            if following.step.after and following.at_s is None:
+                following.at_s = now_s + chosen_ms(following.step.after, self._random) / 1000
+        if due.step.every:
+            due.at_s = now_s + chosen_ms(due.step.every, self._random) / 1000
+        else:
+            self._due[place] = Due(due.step, float("inf"))
+
+    def _state(self) -> ClusterSnapshot:
+        return request_snapshot(self._control, self._servers)
+
+    def _run(self, text: str, is_over: Callable[[], bool]) -> None:
+        started_ms = wall_ms()
+        try:
+            words = fill_in(text, self._state(), self._topic, self._random)
+        except UsageError as error:
+            self._note(started_ms, text, error.what)
+            return
+        problem = self._run_command(words, is_over)
+        self._note(effect_ms(self._events(started_ms), started_ms), " ".join(words), problem)
+
+    def _events(self, since_ms: int) -> list[ClusterEvent]:
+        """The end of the journal, from before `since_ms` on. Reading all of it would delay the
+        threads of the load."""
+        count = EVENTS_FIRST
+        while True:
+            events = last_events(locate(self._cluster) / "logs", count)
+            if len(events) < count or events[0].at_ms < since_ms:
+                return events
+            count *= 4
+
+    def repair(self) -> None:
+        """End all faults, and start all brokers that are down."""
+        for words in (["heal"], ["start-broker", "--all"]):
+            problem = self._run_command(words, lambda: False)
+            if problem:
+                self._note(wall_ms(), " ".join(words), problem)
+
+    def _run_command(self, words: list[str], is_over: Callable[[], bool]) -> str:
+        """Run a command of kcluster. Returns why it failed."""
+        process = subprocess.Popen(
+            command("kcluster.cli.main", *words),
+            env={**environment(), "KCLUSTER_CLUSTER": self._cluster},
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
+        )  # fmt: skip
+        limit_s: float | None = None
+        while True:
+            try:
+                _, problem = process.communicate(timeout=POLL_S)
+                break
+            except subprocess.TimeoutExpired:
+                if limit_s is None and is_over():
+                    limit_s = time.monotonic() + END_S
+                if limit_s is not None and time.monotonic() > limit_s:
+                    process.kill()
+        if not process.returncode:
+            return ""
+        lines = problem.strip().splitlines() or [f"exit code {process.returncode}"]
+        return lines[0].removeprefix("error: ")
+
+    def close(self) -> None:
+        self._control.close()
+        self._servers.close()

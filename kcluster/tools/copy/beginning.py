@@ -1,0 +1,99 @@
+"""Chooses the offsets at which the partitions of a topic begin, once for all runs of a copy."""
+
+from __future__ import annotations
+
+import heapq
+from collections import deque
+from dataclasses import replace
+from typing import Final
+
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.partition_apis import LIST_COMMITTED
+from kcluster.client_core.side_by_side import together
+from kcluster.tools.copy.partition import PartitionCopy
+from kcluster.tools.copy.reading import Reader, Rule
+
+CANDIDATES_MAX: Final = 200_000
+"""For `Selection.last`, the timestamps and offsets of so many records of a topic are in memory."""
+
+
+def begin(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:
+    """Give pairs to the partitions in `new` that have none. `first` is partition 0 of their topic.
+
+    Its pairs are saved last. So if it has some, the choice is complete, and partitions without
+    pairs were added to the topic later."""
+    yield from together([each.guarded(each.open()) for each in new])
+    usable = [each for each in new if each.stopped is None]
+    selection = first.task.selection
+    since_ms = selection.since_ms if first.pairs is None else first.pairs.since_ms
+    is_chosen = first.pairs is not None or any(
+        each.pairs is not None and each.pairs.target > each.pairs.targets[0] for each in usable
+    )
+    fresh = [each for each in usable if each.pairs is None or not is_chosen]
+    starts = yield from together([_first_since(each, since_ms) for each in fresh])
+    if selection.last is not None and not is_chosen:
+        for each in new:
+            if each.stopped is not None:
+                text = f"the last records cannot be chosen without {each.tp}: {each.stopped.text}"
+                raise Stopped(text, each.stopped.hint)
+        rule = replace(Rule.of(first.task, since_ms), change=None)
+        starts = yield from _last(fresh, starts, rule, selection.last)
+    saves = [
+        each.guarded(each.begin(start, since_ms)) for each, start in zip(fresh, starts, strict=True)
+    ]
+    yield from together(saves[1:])
+    yield from together(saves[:1])
+
+
+def _first_since(copy: PartitionCopy, since_ms: int | None) -> Operation[int]:
+    if since_ms is None:
+        return min(copy.start, copy.end)
+    offset: int = (yield copy.source.ask(LIST_COMMITTED, copy.tp, max(since_ms, 0))).offset
+    return copy.end if offset < 0 else min(offset, copy.end)
+
+
+class _Backwards:
+    """The wanted records of a partition, from its end to `start`."""
+
+    def __init__(self, copy: PartitionCopy, start: int, rule: Rule, size: int) -> None:
+        self.found: deque[tuple[int, int]] = deque(maxlen=size)
+        """Each entry has the timestamp and the offset of a record, in the order of the log."""
+        self._copy, self._start, self._rule = copy, start, rule
+        self._end, self._size, self._span = copy.end, size, size
+
+    def fill(self) -> Operation[None]:
+        """Read earlier records, until there is one or the start is reached."""
+        while not self.found and self._end > self._start:
+            begin = max(self._end - self._span, self._start)
+            reader = Reader(self._copy.source, self._copy.tp, begin, self._end, self._rule)
+            while part := (yield from reader.records()):
+                self.found.extend((each.timestamp, each.offset) for each in part)
+            if len(self.found) == self._size:
+                self._end, self._span = self.found[0][1], max(self._span // 2, self._size)
+            else:
+                self._end, self._span = begin, self._span * 2
+
+
+def _last(
+    copies: list[PartitionCopy], starts: list[int], rule: Rule, count: int
+) -> Operation[list[int]]:
+    """The offsets from which the partitions together have `count` wanted records. It goes back from
+    their ends, each time in the partition whose record is the newest."""
+    if count >= sum(each.end - start for each, start in zip(copies, starts, strict=True)):
+        return starts
+    size = max(min(2 * count, CANDIDATES_MAX) // len(copies), 16)
+    logs = [_Backwards(each, start, rule, size) for each, start in zip(copies, starts, strict=True)]
+    turns = copies[0].turns
+    yield from together([turns.run(log.fill()) for log in logs])
+    chosen = [each.end for each in copies]
+    newest = [(-log.found[-1][0], index) for index, log in enumerate(logs) if log.found]
+    heapq.heapify(newest)
+    while newest and count:
+        _, index = heapq.heappop(newest)
+        log, count = logs[index], count - 1
+        _, chosen[index] = log.found.pop()
+        if count and not log.found:
+            yield from turns.run(log.fill())
+        if log.found:
+            heapq.heappush(newest, (-log.found[-1][0], index))
+    return chosen

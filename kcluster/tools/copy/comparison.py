@@ -1,0 +1,195 @@
+"""Reads a partition on both sides, and compares timestamps, keys, headers and values in order.
+
+Batches with equal bytes are not decoded. A side may lack a record only where it lacks an offset:
+the source's retention and compaction go on during a copy, and so may those of the target after it.
+Compaction removes a record because a later one has its key. If the source no longer has that key at
+all, the key was deleted, and the target has to have the tombstone.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+from kcluster.basics.model import counted
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.list_offsets import LATEST
+from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
+from kcluster.tools.copy.partition import PartitionCopy
+from kcluster.tools.copy.reading import Batch, Reader, digest
+from kcluster.tools.copy.resuming import DELETE_IT
+from kcluster.wire.records import HEADER_BYTES, Record
+
+KEYS_MAX: Final = 500_000
+"""The comparison of a partition remembers at most so many keys that may have been deleted."""
+
+
+class _Cursor:
+    def __init__(self, reader: Reader) -> None:
+        self.reader = reader
+        self.records: deque[Record] = deque()
+        self.batch: Batch | None = None
+        """The next batch while none of it is decoded."""
+        self.excused = 0
+        """How many records of the other side were skipped, because this side has removed them."""
+        self._parts: Iterator[list[Record]] = iter(())
+        self._digests: set[int] | None = None
+
+    @property
+    def may_lack(self) -> bool:
+        return self.excused < self.reader.absent
+
+    def fill(self, *, decodes: bool) -> Operation[None]:
+        """Get records, or without `decodes` at least a batch. At the end there is neither."""
+        while not self.records:
+            if (part := next(self._parts, None)) is not None:
+                self.records, self._digests = deque(part), None
+                continue
+            self.batch = self.batch or (yield from self.reader.batch())
+            if self.batch is None or not decodes:
+                return
+            self._parts, self.batch = self.batch.parts, None
+
+    def has_soon(self, record: Record) -> bool:
+        if self._digests is None:
+            self._digests = set(map(digest, self.records))
+        return digest(record) in self._digests
+
+
+def _are_equal(one: Batch | None, other: Batch | None) -> bool:
+    return (
+        one is not None
+        and other is not None
+        and one.is_whole
+        and other.is_whole
+        and one.header.base_timestamp == other.header.base_timestamp
+        and one.header.compression == other.header.compression
+        and bytes(one.data[HEADER_BYTES:]) == bytes(other.data[HEADER_BYTES:])
+    )
+
+
+def _difference(one: Record, other: Record) -> str:
+    if one.value != other.value:
+        return "value"
+    if one.key != other.key:
+        return "key"
+    if one.timestamp != other.timestamp:
+        return "timestamp"
+    return "" if one.headers == other.headers else "headers"
+
+
+class Comparison:
+    def __init__(self, copy: PartitionCopy) -> None:
+        pairs = copy.pairs
+        assert pairs is not None
+        self._copy = copy
+        self._first, self._target_end = pairs.sources[0], pairs.target
+        self.total = pairs.source - self._first
+        self.done = 0
+        """`total` and `done` count offsets of the source."""
+        self._pairs = pairs
+        self._compacted: dict[int, int] = {}
+        """The target's offsets of the records that the source has compacted, by the hashes of their
+        keys. A later tombstone in the target removes its key."""
+
+    def run(self) -> Operation[None]:
+        """Raises Stopped with the first difference."""
+        copy = self._copy
+        source = _Cursor(copy.read_source(self._first, self._first + self.total))
+        target = _Cursor(copy.read_target(self._pairs.targets[0], self._target_end))
+        deleted = 0
+        while True:
+            self.done = source.reader.position - self._first
+            yield from source.fill(decodes=False)
+            yield from target.fill(decodes=False)
+            if _are_equal(source.batch, target.batch):
+                source.batch = target.batch = None
+                continue
+            yield from source.fill(decodes=True)
+            yield from target.fill(decodes=True)
+            ours, theirs = source.records, target.records
+            if not ours and not theirs:
+                break
+            if not ours or not theirs or _difference(ours[0], theirs[0]):
+                is_trimmed = target.reader.absent == target.reader.trimmed
+                first = theirs[0] if theirs else None
+                if _skip_one(source, target):
+                    deleted += is_trimmed
+                elif first is not None:
+                    yield from self._note_removed(first, source.reader.log_start)
+            while ours and theirs and not _difference(ours[0], theirs[0]):
+                ours.popleft()
+                theirs.popleft()
+        if deleted:
+            raise Stopped(
+                f"the target has deleted its first {target.reader.trimmed:,} copied records, of"
+                f" which the source still has {deleted:,}",
+                "look at retention.ms and retention.bytes of the topic in the target",
+            )
+        yield from self._ensure_not_deleted(most=0)
+        end = (yield copy.target.ask(LIST, copy.tp, LATEST)).offset
+        if end > self._target_end and copy.is_certain:
+            raise Stopped(
+                f"the target has records from offset {self._target_end} on that this process has"
+                " not written",
+                "another program or a second copy writes to the topic",
+            )
+
+    def _note_removed(self, record: Record, log_start: int) -> Operation[None]:
+        """The source has removed this record of the target, by retention or by compaction."""
+        if record.key is None or record.offset < self._pairs.target_at_most(log_start):
+            return
+        if record.value is None:
+            self._compacted.pop(hash(record.key), None)
+            return
+        self._compacted[hash(record.key)] = record.offset
+        if len(self._compacted) >= KEYS_MAX:
+            # Tombstones may follow for the keys that remain, so a part of them has to stay.
+            yield from self._ensure_not_deleted(most=KEYS_MAX // 2)
+
+    def _ensure_not_deleted(self, *, most: int) -> Operation[None]:
+        """Forget the keys that the source still has, and raise Stopped if over `most` remain."""
+        copy, keys = self._copy, self._compacted
+        if not keys:
+            return
+        end = (yield copy.source.ask(LIST_COMMITTED, copy.tp, LATEST)).offset
+        reader = copy.read_source(self._first, end)
+        while keys and (part := (yield from reader.records())):
+            for record in part:
+                keys.pop(hash(record.key), None)
+        if len(keys) > most:
+            raise Stopped(
+                f"the target has {counted(len(keys), 'key')} that the source has deleted, the first"
+                f" at offset {min(keys.values())}; compaction has removed the tombstones before"
+                " they were copied",
+                DELETE_IT,
+            )
+
+
+def _skip_one(source: _Cursor, target: _Cursor) -> bool:
+    """Skip the next record of one side, which the other side has removed. Returns whether it is
+    one of the source. Raises Stopped if neither side can have removed one."""
+    ours = source.records[0] if source.records else None
+    theirs = target.records[0] if target.records else None
+    skips_ours = ours is not None and target.may_lack
+    skips_theirs = theirs is not None and source.may_lack
+    if ours is not None and theirs is not None and skips_ours and skips_theirs:
+        skips_ours = source.has_soon(theirs) or (
+            not target.has_soon(ours) and ours.timestamp < theirs.timestamp
+        )
+    if skips_ours or skips_theirs:
+        (source if skips_ours else target).records.popleft()
+        (target if skips_ours else source).excused += 1
+        return skips_ours
+    if theirs is None:
+        assert ours is not None
+        text = f"the target lacks the source's records from offset {ours.offset} on"
+    elif ours is None:
+        text = f"the source lacks the target's records from offset {theirs.offset} on"
+    else:
+        text = (
+            f"offset {ours.offset} of the source and offset {theirs.offset} of the target differ in"
+            f" their {_difference(ours, theirs)}"
+        )
+    raise Stopped(text, DELETE_IT)

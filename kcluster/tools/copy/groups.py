@@ -1,0 +1,170 @@
+"""Copies the committed offsets of groups, with their metadata.
+
+A group of the target only moves forward, and one with members is left alone: its programs have
+moved already, and would process records twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Mapping
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import Admin
+from kcluster.client_core.group_operations import fetch, fetch_listed, starts_by_listed
+from kcluster.client_core.group_types import KNOWN_TYPES
+from kcluster.client_core.operations import refuse
+from kcluster.client_core.results import SHARE
+from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
+from kcluster.tools.copy.checkpoints import GROUP
+
+HAS_MEMBERS: Final = "it has members in the target, so its offsets there stay as they are"
+
+
+class Offsets(msgspec.Struct):
+    """What a group has committed in the source."""
+
+    offsets: dict[TopicPartition, int] = {}
+    metadata: dict[TopicPartition, str] = {}
+    note: str = ""
+    """Why offsets of the group may be lacking here."""
+    is_missing: bool = False
+    """Whether the source has failed to return offsets that this user may read."""
+
+
+class GroupResult(msgspec.Struct):
+    name: str
+    offsets: int = 0
+    """The number of partitions in which the group is at the same record as in the source."""
+    note: str = ""
+    is_missing: bool = False
+    """Whether an offset could not be copied, so that the group would begin at another record, or
+    without its metadata."""
+
+
+def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
+    """The offsets in these topics by group, and with a note the groups of which that is not known.
+
+    Raises ApiError when this user may describe none of the listed groups."""
+    listed = [each for each in source.groups() if each.group != GROUP and each.type != SHARE]
+    fetched = source.do(fetch_listed(listed))
+    chosen, denials = {}, []
+    for each in listed:
+        group, found = Offsets(), fetched.get(each.group)
+        try:
+            if found is None or any(part.error_code for part in found.values()):
+                # A request of its own finds a coordinator that has moved, and waits while it loads.
+                found = source.do(fetch(each.group))
+        except ApiError as error:
+            found = {}
+            if error.code in DENIALS:
+                denials.append(error)
+                group.note = "not copied, since this user may not describe it in the source"
+            elif each.type in KNOWN_TYPES and error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+                raise
+        for tp, part in found.items():
+            if tp.topic not in topics:
+                continue
+            if part.error_code:
+                group.note = f"the source answers {error_name(part.error_code)} for {tp}"
+                group.is_missing = True
+            else:
+                group.offsets[tp], group.metadata[tp] = part.committed_offset, part.metadata or ""
+        if each.type not in KNOWN_TYPES and not found:
+            group.note = f"not copied, since kcluster does not know groups of the type {each.type}"
+        if group.offsets or group.note:
+            chosen[each.group] = group
+    if denials and len(denials) == len(listed):
+        raise denials[0]
+    return chosen
+
+
+def share_groups(source: Admin, topics: Container[str]) -> list[str]:
+    """The share groups that read one of these topics, or whose topics are not known. They are not
+    copied, because Kafka does not tell which records after the start offset are accepted."""
+    listed = [each for each in source.groups() if each.type == SHARE]
+    found = source.do(starts_by_listed(listed))
+    return [
+        each.group
+        for each in listed
+        if each.group not in found or any(tp.topic in topics for tp in found[each.group])
+    ]
+
+
+def write(
+    target: Admin,
+    translate: Callable[[Mapping[TopicPartition, int]], dict[TopicPartition, int]],
+    groups: Mapping[str, Offsets],
+) -> list[GroupResult]:
+    """Commit the offsets of `groups` in the target, as far as `translate` knows them."""
+    results = []
+    for name, group in groups.items():
+        result = GroupResult(name, 0, group.note, group.is_missing)
+        results.append(result)
+        wanted = translate(group.offsets)
+        if ahead := group.offsets.keys() - wanted.keys():
+            result.is_missing = True
+            result.note = f"it has read further than the copy in {min(ahead)}"
+        try:
+            if wanted:
+                _commit(target, result, wanted, group.metadata)
+        except ApiError as error:
+            if error.code is ErrorCode.REQUEST_TIMED_OUT:
+                raise
+            has_members = error.code is ErrorCode.UNKNOWN_MEMBER_ID
+            result.is_missing = not has_members
+            result.note = HAS_MEMBERS if has_members else f"the target refuses it: {error}"
+    return results
+
+
+def _commit(
+    target: Admin,
+    result: GroupResult,
+    wanted: Mapping[TopicPartition, int],
+    metadata: Mapping[TopicPartition, str],
+) -> None:
+    """Commit the offsets that move a group forward, and those that lack only their metadata."""
+    due, further = dict(wanted), []
+    for tp, present in target.do(fetch(result.name)).items():
+        if tp not in wanted:
+            continue
+        # Without the present offset, a commit could move the group back.
+        refuse(present.error_code, None, str(tp))
+        if present.committed_offset > wanted[tp]:
+            further.append(tp)
+            del due[tp]
+        elif (present.committed_offset, present.metadata or "") == (wanted[tp], metadata[tp]):
+            del due[tp]
+    for tp in _commit_with_metadata(target, result.name, due, metadata):
+        result.is_missing = True
+        result.note = f"its metadata in {tp} exceeds offset.metadata.max.bytes of the target"
+    result.offsets = len(wanted) - len(further)
+    if further and not result.note:
+        result.note = f"it is further in {min(further)} of the target, and is not moved back"
+
+
+def _commit_with_metadata(
+    target: Admin,
+    group: str,
+    offsets: Mapping[TopicPartition, int],
+    metadata: Mapping[TopicPartition, str],
+) -> list[TopicPartition]:
+    """Returns the partitions that were committed without their metadata, because it is too large.
+    A coordinator refuses all of them if the group has members."""
+    try:
+        if offsets:
+            target.commit(group, offsets, share=False, metadata=metadata)
+    except ApiError as error:
+        if error.code is not ErrorCode.OFFSET_METADATA_TOO_LARGE:
+            raise
+        if len(offsets) == 1:
+            target.commit(group, offsets, share=False)
+            return list(offsets)
+        return [
+            tp
+            for tp, offset in offsets.items()
+            if _commit_with_metadata(target, group, {tp: offset}, metadata)
+        ]
+    return []

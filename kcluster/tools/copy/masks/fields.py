@@ -1,0 +1,164 @@
+"""Replaces the fields of a decoded key or value that rules name."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import Any
+
+from kcluster.registry.formats import json_text
+from kcluster.registry.formats.avro_values import Branch
+from kcluster.tools.copy.masks.pseudonyms import Pseudonyms
+from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_text
+from kcluster.tools.copy.masks.search import (
+    Search,
+    Way,
+    deciding,
+    into_field,
+    into_fields,
+    is_in_text,
+    is_nested,
+)
+
+
+class Unmaskable(Exception):
+    """The arguments are the reason, which quotes no value of the record, and perhaps a hint."""
+
+
+class FieldMasker:
+    """Masks one record, and notes what the rules have found in it."""
+
+    def __init__(self, pseudonyms: Pseudonyms, *, lists_fields: bool = False) -> None:
+        """With `lists_fields` it visits all fields, to fill `clear` and `replaced`."""
+        self._pseudonyms, self._lists_fields = pseudonyms, lists_fields
+        self.found: set[MaskRule] = set()
+        """The rules that have found their field, as it is written or in an equivalent shape."""
+        self.parents_found: set[MaskRule] = set()
+        """The rules that have found the object in which their field belongs."""
+        self.elsewhere: dict[MaskRule, FieldPath] = {}
+        """The rules that have masked a field in another place than they name, with that field."""
+        self.masked: dict[FieldPath, MaskRule] = {}
+        """The other fields that a rule has masked, without the fields inside them."""
+        self.clear: list[FieldPath] = []
+        """The fields that have no rule, and are in no object with a rule."""
+        self.clear_texts: list[tuple[FieldPath, str]] = []
+        self.replaced: dict[str, MaskRule] = {}
+        """The texts of the fields in `clear`, and the texts that rules have replaced."""
+        self.schema_ids: dict[str, int | str] = {}
+        """The ids of the schemas with which the key and the value were decoded."""
+
+    def arrive(self, searches: list[Search], place: FieldPath) -> Search | None:
+        """Note the searches that end at this place, and return the one whose rule counts."""
+        if not (arrived := [each for each in searches if not each.rest]):
+            return None
+        self.found.update(each.rule for each in arrived if each.way is not Way.ELSEWHERE)
+        search = deciding(arrived)
+        if search.way is Way.ELSEWHERE:
+            self.elsewhere.setdefault(search.rule, place)
+        elif not search.rule.keeps:
+            self.masked[place] = search.rule
+        return search
+
+    def note_clear(self, place: FieldPath, value: object) -> None:
+        self.clear.append(place)
+        if isinstance(value, str):
+            self.clear_texts.append((place, value))
+
+    def value(
+        self, value: Any, searches: list[Search], place: FieldPath, outer: MaskRule | None = None
+    ) -> Any:
+        """Return the masked form of the value at `place`. `outer` is the rule for an object around
+        it, which applies to all that has no rule of its own. Raises Unmaskable."""
+        if searches and outer and not outer.keeps:
+            searches = [each for each in searches if each.way is Way.AS_WRITTEN]
+        rule = outer
+        if searches and (own := self.arrive(searches, place)):
+            rule, searches = own.rule, [each for each in searches if each.rest]
+            if rule.keeps and own.is_named:  # The user has decided about this field.
+                written = (each for each in searches if each.way is Way.AS_WRITTEN)
+                searches = [each._replace(is_named=False) for each in written]
+        masks = rule is not None and not rule.keeps
+        if not (masks or searches or self._lists_fields):
+            return value
+        if rule and rule.kind == "null":
+            return None
+        if isinstance(value, list):
+            return [self.value(item, searches, place, rule) for item in value]
+        if isinstance(value, Branch):
+            return {name: self.value(item, searches, place, rule) for name, item in value.items()}
+        if isinstance(value, dict):
+            return self._object(value, searches, place, rule)
+        if rule and masks:
+            return value if value is None else self.leaf(value, rule)
+        return self._unnamed(value, searches, place, rule)
+
+    def leaf(self, value: Any, rule: MaskRule) -> Any:
+        """Return what replaces a single value. Raises Unmaskable."""
+        if self._lists_fields and isinstance(value, str):
+            self.replaced[value] = rule
+        try:
+            if not rule.kind.startswith(CONSTANT):
+                return self._pseudonyms.of(value, rule.kind)
+            text = rule.kind.removeprefix(CONSTANT)
+            if isinstance(value, bool):
+                return {"true": True, "false": False}[text]
+            if isinstance(value, str):
+                return text
+            constant = json_text.read(text, json_text.float_if_exact)
+            if type(constant) in (int, float, Decimal):
+                return constant
+        except (ValueError, KeyError):
+            pass
+        kind = "text" if isinstance(value, str) else "number"
+        why = f"{rule} does not fit the {'boolean' if type(value) is bool else kind}"
+        hint = '"digits" for a date that does not begin like 1985-03-02' * (rule.kind == "date")
+        raise Unmaskable(why, hint)
+
+    def _object(
+        self,
+        fields: dict[str, Any],
+        searches: list[Search],
+        place: FieldPath,
+        rule: MaskRule | None,
+    ) -> dict[str, Any]:
+        if not searches:
+            return {x: self.value(fields[x], searches, (*place, x), rule) for x in fields}
+        if fields.keys() == {"@type", "@bytes"} and not into_field(searches, "@bytes", fields):
+            for each in searches:
+                if each.way is not Way.ELSEWHERE and not each.rule.keeps:
+                    why = f"{each.rule} leads into an Any whose type the schema does not import"
+                    raise Unmaskable(why, f'the rule "null" for {path_text(place)}')
+        self.parents_found.update(each.rule for each in searches if len(each.rest) == 1)
+        return {
+            name: self.value(fields[name], below, (*place, name), rule)
+            for name, below in into_fields(searches, fields).items()
+        }
+
+    def _unnamed(
+        self, value: Any, searches: list[Search], place: FieldPath, keep: MaskRule | None
+    ) -> Any:
+        """Return a single value that no rule masks, if the field of no search can be in it."""
+        written = [each for each in searches if each.way is Way.AS_WRITTEN]
+        if is_nested(value):
+            try:
+                inner = json_text.read(value)
+            except ValueError:
+                if written:
+                    why = f"{written[0].rule} leads into a text that is not valid JSON"
+                    raise Unmaskable(why) from None
+            else:
+                new = self.value(inner, searches, place, keep)
+                return json_text.write(new) if written or new != inner else value
+        is_empty = value is None or value == "" or isinstance(value, bool)
+        for each in () if is_empty else searches:
+            is_inside = isinstance(value, str) and is_in_text(each, value)
+            is_expected = each.is_named and each.way is not Way.ELSEWHERE
+            if not each.rule.keeps and (is_expected or is_inside):
+                name, kind = path_text(place), "text" if isinstance(value, str) else "number"
+                why = f"{name} is a {kind} that may hold the field of {each.rule} in another shape"
+                raise Unmaskable(
+                    why, f'a rule for {name}, such as "text", or "keep" if it does not'
+                )
+        # A rule that keeps the whole key or value has not decided about its single fields.
+        if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
+            self.note_clear(place, value)
+        return value

@@ -1,0 +1,305 @@
+"""Replaces personal data in records by the rules of a file, and checks that the rules fit.
+
+A rule that names nothing would let its field pass in clear without an error. So the plan tries the
+rules on the schemas and on a sample of each topic. A rule that has still found nothing is checked
+against each further record, and each further schema against its neighbouring versions.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kcluster.basics.model import first_names, printable
+from kcluster.errors import UsageError
+from kcluster.registry.client import Refused, RegistryClient
+from kcluster.registry.formats.schema import InvalidSchema
+from kcluster.registry.values import Values
+from kcluster.tools.copy.masks import versions as mask_versions
+from kcluster.tools.copy.masks.fields import FieldMasker
+from kcluster.tools.copy.masks.mistakes import nearest_field, nearest_topic
+from kcluster.tools.copy.masks.pseudonyms import Pseudonyms, read_secret
+from kcluster.tools.copy.masks.records import RecordMasker, searches_in
+from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text, plain, read_rules
+from kcluster.tools.copy.masks.versions import Version
+from kcluster.wire.records import Record
+
+PATHS_MAX: Final = 5_000
+PATH_LENGTH_MAX: Final = 500
+"""A set of paths takes this many, of at most this many characters. A map can have any keys."""
+NAMED_MAX: Final = 12
+"""A sentence names at most so many fields."""
+TWIN_LENGTH_MIN: Final = 6
+"""Shorter texts are often equal by chance."""
+
+
+class Doubt(NamedTuple):
+    """A reason to think that personal data may pass in clear."""
+
+    topic: str
+    """The topic, or "masks" for a table of the file that has none."""
+    text: str
+    hint: str = ""
+    is_mistake: bool = False
+    """Whether something points to a mistake. Otherwise the user may mean it so."""
+
+
+class _Paths(dict[FieldPath, None]):
+    """A set of paths that keeps their order, and has a bound."""
+
+    def add(self, paths: list[FieldPath]) -> None:
+        if len(self) < PATHS_MAX:
+            short = (each for each in paths if sum(map(len, each)) <= PATH_LENGTH_MAX)
+            self.update(dict.fromkeys(itertools.islice(short, PATHS_MAX)))
+
+
+@dataclass(slots=True)
+class _Use:
+    """What a rule has found in one topic."""
+
+    is_found: bool = False
+    has_parent: bool = False
+    elsewhere: FieldPath | None = None
+    """A field that the rule has masked in another place than it names."""
+    instead: _Paths = field(default_factory=_Paths)
+    """The fields without a rule in the records in which this rule has found nothing."""
+
+    def nearest(self, rule: MaskRule, paths: Collection[FieldPath]) -> FieldPath | None:
+        return None if rule.keeps else nearest_field(rule, paths, has_parent=self.has_parent)
+
+
+@dataclass(slots=True)
+class _Topic:
+    name: str
+    uses: dict[MaskRule, _Use]
+    is_tried: bool = False
+    """Whether the rules were tried on a record or on a schema."""
+    schema_ids: set[tuple[str, int | str]] = field(default_factory=set)
+    """The schemas of keys and of values that were compared with their neighbouring versions."""
+    doubts: dict[Doubt, None] = field(default_factory=dict)
+    """The doubts about its schemas, and about records that cannot be masked."""
+    twins: _Paths = field(default_factory=_Paths)
+    """The fields without a rule that have the name or the value of a masked one."""
+
+    @property
+    def has_masks(self) -> bool:
+        return not all(rule.keeps for rule in self.uses)
+
+
+class Masks:
+    def __init__(self, file: Path, registry: RegistryClient | None) -> None:
+        """`registry` is that of the source. Raises UsageError for a wrong file or secret."""
+        self._rules = read_rules(file)
+        secret, self._secret_place = read_secret()
+        self._pseudonyms = Pseudonyms(secret)
+        self._registry = registry
+        self._values = Values(registry, is_patient=True) if registry else None
+        self._topics: dict[str, _Topic] = {}
+        self._found: set[MaskRule] = set()
+        """The rules that have found their field in any topic."""
+
+    def for_topic(self, name: str) -> Callable[[Record], Record] | None:
+        """What masks the records of a topic, or raises UsageError; None if it has no rule."""
+        topic = self._topic(name)
+        return (lambda record: self._masked(topic, record)) if topic.uses else None
+
+    def label(self, name: str) -> str:
+        """A text that changes with the rules of the topic and the secret, and reveals neither."""
+        rules = sorted((rule.path, rule.kind) for rule in self._topic(name).uses)
+        return f"mask {self._pseudonyms.digest(f'label {rules}')[:6].hex()}" if rules else ""
+
+    def has_masks(self, name: str) -> bool:
+        """Whether a rule of this topic changes anything."""
+        return self._topic(name).has_masks
+
+    def _topic(self, name: str) -> _Topic:
+        if name not in self._topics:
+            # If a field has several rules with the same spelling, the last one counts.
+            rules = {rule.spelling: rule for rule in self._rules if fnmatchcase(name, rule.topics)}
+            self._topics[name] = _Topic(name, {rule: _Use() for rule in rules.values()})
+        return self._topics[name]
+
+    # --- the plan
+
+    def try_record(self, name: str, record: Record) -> None:
+        """Try the rules of a topic on a record of its sample."""
+        topic = self._topic(name)
+        masker = RecordMasker(self._pseudonyms, self._values, lists_fields=True)
+        try:
+            masker.record(record, list(topic.uses), name)
+        except UsageError as error:
+            if not topic.doubts:
+                text = f"{error.what}, so a copy stops there: {error.why}"
+                topic.doubts[Doubt(name, text, error.hint)] = None
+        self._note(topic, masker, is_sample=True)
+        for value, rule in masker.replaced.items():
+            if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
+                text = f"{rule} keeps the letters of email addresses in the sample"
+                topic.doubts[Doubt(name, text, '"email" or "text" in its place')] = None
+
+    def twins(self, name: str) -> str:
+        """A sentence about the fields of a topic that may repeat masked data; empty if it has none.
+        It is no doubt, because most records have an `id` or a `name` in several places."""
+        paths = first_names(map(path_text, self._topic(name).twins), NAMED_MAX)
+        return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
+
+    def doubts(self, names: Collection[str]) -> list[Doubt]:
+        """Judge the rules of these topics by their schemas, and by what `try_record` has got."""
+        topics = [self._topic(name) for name in names]
+        for topic, part in itertools.product(topics, ("key", "value")):
+            if not any(each == part for each, _ in topic.schema_ids):
+                self._try_schemas(topic, part, None)
+        return [doubt for topic in topics for doubt in (*topic.doubts, *self._judge(topic))]
+
+    def table_doubts(self, in_source: Collection[str], copied: Collection[str]) -> Iterator[Doubt]:
+        """Judge the tables that match no topic of this copy."""
+        tables = dict.fromkeys(rule.topics for rule in self._rules)
+        free = [name for name in copied if name not in tables]
+        for table in tables:
+            if any(fnmatchcase(name, table) for name in copied):
+                continue
+            text = printable(f"[{table}] matches no topic of")
+            if any(fnmatchcase(name, table) for name in in_source):
+                yield Doubt("masks", f"{text} this copy")
+            elif near := nearest_topic(table, free):
+                text += f" the source, and the similar topic {near} has no table"
+                hint = f'["{near}"] in its place, or such a table with value = "keep"'
+                yield Doubt(near, text, hint, is_mistake=True)
+            else:
+                yield Doubt("masks", f"{text} the source")
+
+    def lines(self) -> list[str]:
+        """What the plan says about the rules of its topics."""
+        lines = [printable(f"Masks, with the secret in {self._secret_place}:")]
+        for name, topic in self._topics.items():
+            listed = ", ".join(map(str, topic.uses)) or "no rule"
+            lines.append(f"  {name}: {listed}{'' if topic.has_masks else ', so it is unmasked'}")
+        return lines
+
+    def _judge(self, topic: _Topic) -> Iterator[Doubt]:
+        name = topic.name
+        if not topic.uses:
+            hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
+            yield Doubt(name, "it has no rule, so it is copied unmasked", hint)
+        for rule, use in topic.uses.items():
+            is_found = rule in self._found
+            near = use.nearest(rule, use.instead) or (None if is_found else use.elsewhere)
+            if near and is_found:
+                text = f"where {rule} finds nothing, records have {path_text(near)}, without a rule"
+                yield Doubt(name, text, _hint(near, rule))
+            elif near:
+                yield Doubt(name, _typo(rule, near), _hint(near, rule), is_mistake=True)
+            elif topic.is_tried and not is_found:
+                yield Doubt(name, f"{rule} names no field of its schemas or of the sampled records")
+            elif not is_found and rule.path[1:]:
+                yield Doubt(name, f"{rule} cannot be checked, as there is no record and no schema")
+
+    # --- the copy
+
+    def notes(self, names: Collection[str]) -> Iterator[tuple[str, str]]:
+        """What the result says about these topics: each sentence with its topic."""
+        for topic in map(self._topic, names):
+            applied = [
+                rule
+                for rule, use in topic.uses.items()
+                if not rule.keeps and (use.is_found or use.elsewhere)
+            ]
+            if not topic.has_masks or (topic.is_tried and not applied):
+                yield topic.name, "copied unmasked"
+            for rule, use in topic.uses.items():
+                if use.elsewhere:
+                    yield topic.name, f"{rule} has also masked {path_text(use.elsewhere)}"
+                elif topic.is_tried and rule not in self._found:
+                    yield topic.name, f"{rule} has matched nothing"
+
+    def _masked(self, topic: _Topic, record: Record) -> Record:
+        unproven = [rule for rule in topic.uses if not (rule.keeps or rule in self._found)]
+        masker = RecordMasker(self._pseudonyms, self._values, lists_fields=bool(unproven))
+        masked = masker.record(record, list(topic.uses), topic.name)
+        self._note(topic, masker, is_sample=False)
+        what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
+        for doubt in topic.doubts if masker.schema_ids else ():
+            if doubt.is_mistake:
+                raise UsageError(what, doubt.text, doubt.hint)
+        for rule in unproven:
+            use = topic.uses[rule]
+            new = [each for each in masker.clear if each not in use.instead]
+            if new and rule not in self._found and rule not in masker.elsewhere:
+                if near := use.nearest(rule, new):
+                    raise UsageError(what, _typo(rule, near), _hint(near, rule))
+                use.instead.add(new)
+        return masked
+
+    def _note(self, topic: _Topic, masker: FieldMasker, *, is_sample: bool) -> None:
+        topic.is_tried = True
+        self._found |= masker.found
+        for rule, use in topic.uses.items():
+            use.is_found |= rule in masker.found
+            use.has_parent |= rule in masker.parents_found
+            use.elsewhere = use.elsewhere or masker.elsewhere.get(rule)
+            if is_sample and rule not in masker.found and rule not in masker.elsewhere:
+                use.instead.add(masker.clear)
+        if is_sample:
+            topic.twins.add(_twins(masker))
+        for part, id in masker.schema_ids.items():
+            if (part, id) not in topic.schema_ids:
+                self._try_schemas(topic, part, id)
+
+    # --- schemas
+
+    def _try_schemas(self, topic: _Topic, part: str, id: int | str | None) -> None:
+        """Try the rules on all versions of the subjects with this id, or of the topic's own."""
+        searches, own = searches_in(part, list(topic.uses)), f"{topic.name}-{part}"
+        if self._registry is None or not any(each.rest for each in searches):
+            return
+        try:
+            for subject in mask_versions.subjects_of(self._registry, own, id):
+                versions = mask_versions.versions_of(self._registry, subject, part)
+                self._try_versions(topic, part, versions)
+        except (Refused, InvalidSchema) as error:
+            if isinstance(error, Refused) and error.status not in (401, 403):
+                raise
+            topic.doubts[_unread(topic.name, "its schemas", str(error))] = None
+        if id is not None:
+            topic.schema_ids.add((part, id))
+
+    def _try_versions(self, topic: _Topic, part: str, versions: Iterator[Version]) -> None:
+        tried = []
+        for version in versions:
+            topic.schema_ids.add((part, version.id))
+            if version.flaw:
+                topic.doubts[_unread(topic.name, version.name, version.flaw)] = None
+                continue
+            masker = FieldMasker(self._pseudonyms, lists_fields=True)
+            masker.value(version.example((part,)), searches_in(part, list(topic.uses)), (part,))
+            self._note(topic, masker, is_sample=True)
+            tried.append((version, masker))
+        for rule, text, new in mask_versions.renamed(tried):
+            topic.doubts[Doubt(topic.name, text, _hint(new, rule), is_mistake=True)] = None
+
+
+def _twins(masker: FieldMasker) -> list[FieldPath]:
+    names = {rule.path[-1] for rule in masker.masked.values()}
+    texts = (
+        x
+        for x, text in masker.clear_texts
+        if text[TWIN_LENGTH_MIN - 1 :] and text in masker.replaced
+    )
+    return [*texts, *(path for path in masker.clear if plain(path[-1]) in names and path[1:])]
+
+
+def _unread(topic: str, what: str, why: str) -> Doubt:
+    return Doubt(topic, printable(f"a renamed field would not be noticed in {what}: {why}"))
+
+
+def _typo(rule: MaskRule, near: FieldPath) -> str:
+    return f"{rule} names no field, and the similar field {path_text(near)} has no rule"
+
+
+def _hint(path: FieldPath, rule: MaskRule) -> str:
+    return f'{path_text(path)} = "{printable(rule.kind)}", or "keep" if it has no personal data'

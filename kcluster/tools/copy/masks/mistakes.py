@@ -1,0 +1,71 @@
+"""Finds the field or the topic that a rule was meant for, when it names none of the source."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from difflib import SequenceMatcher
+from fnmatch import fnmatchcase
+from typing import Final
+
+from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, plain
+from kcluster.tools.copy.masks.search import ENVELOPES
+
+LIKENESS_MIN: Final = 0.8
+"""`mail` and `email` have a likeness of 0.89, `phone` and `zone` one of 0.67."""
+PART_LENGTH_MIN: Final = 4
+"""A name of this length is similar to a name that contains it, as `phone` is to `phone_number`."""
+
+
+def nearest_field(
+    rule: MaskRule, fields: Iterable[FieldPath], *, has_parent: bool
+) -> FieldPath | None:
+    """Return the field, or the object around one, whose name is most like that of the rule.
+
+    `has_parent` says that the source has the object in which the rule looks. A field of another
+    object, such as `shop.phone` for the rule `customer.phone`, is then no sign of a mistake."""
+    part, *names = (name for name in rule.path if name != "*")
+    if not names:
+        return None
+    *parents, wanted = names
+    ratings = {}
+    for field in dict.fromkeys(x[:end] for x in fields for end in range(2, len(x) + 1)):
+        *around, name = map(plain, field[1:])
+        is_beside = parents in (around, [each for each in around if each not in ENVELOPES])
+        if field[0] == part and (likeness := _likeness(wanted, name, counts_parts=is_beside)):
+            is_related = _has_in_order(around, parents) or _has_in_order(parents, around)
+            if is_related or not has_parent:
+                ratings[field] = (is_beside, likeness, is_related)
+    return max(ratings, key=ratings.__getitem__, default=None)
+
+
+def nearest_topic(table: str, topics: Iterable[str]) -> str | None:
+    """Return the topic whose name is most like the name or the pattern of a table."""
+    pattern = table.lower().strip()
+    name = plain(pattern).replace("*", "").replace(".", "")
+
+    def likeness(topic: str) -> float:
+        if fnmatchcase(topic.lower(), pattern):
+            return 1
+        other = plain(topic).replace(".", "")
+        start = other[: len(name)] if pattern.endswith("*") else other
+        return max(_likeness(name, each, counts_parts=True) for each in (other, start))
+
+    return max(filter(likeness, topics), key=likeness, default=None)
+
+
+def _likeness(one: str, other: str, *, counts_parts: bool) -> float:
+    """A number up to 1 for similar names, and 0 for all others."""
+    short, long = sorted((one, other), key=len)
+    is_part = counts_parts and len(short) >= PART_LENGTH_MIN and short in long
+    # Most pairs differ in so many letters that the slow comparison is not needed.
+    if sum(letter in long for letter in short) < LIKENESS_MIN * (len(short) + len(long)) / 2:
+        return LIKENESS_MIN * is_part
+    if (ratio := SequenceMatcher(None, one, other).ratio()) >= LIKENESS_MIN:
+        return ratio
+    is_swap = sorted(one) == sorted(other) and sum(map(str.__ne__, one, other)) == 2
+    return LIKENESS_MIN * (is_part or is_swap)
+
+
+def _has_in_order(names: list[str], some: list[str]) -> bool:
+    left = iter(names)
+    return all(each in left for each in some)

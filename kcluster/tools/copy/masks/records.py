@@ -1,0 +1,136 @@
+"""Masks the key, the value and the headers of one record.
+
+A part of a record that has a rule is always written anew from its decoded form, so nothing that the
+decoder has skipped reaches the target. Errors never quote a value of a record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kcluster.errors import UsageError
+from kcluster.registry.formats import json_text
+from kcluster.registry.formats.schema import InvalidValue
+from kcluster.registry.values import (
+    KEY_HEADER,
+    VALUE_HEADER,
+    Decoded,
+    SchemaMismatch,
+    Undecodable,
+    Values,
+)
+from kcluster.tools.copy.masks.fields import FieldMasker, Unmaskable
+from kcluster.tools.copy.masks.pseudonyms import Pseudonyms
+from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
+from kcluster.tools.copy.masks.search import Search, Way, into_field, is_nested
+from kcluster.wire.records import Header, Record
+
+
+def searches_in(part: str, rules: Sequence[MaskRule]) -> list[Search]:
+    """The searches with which these rules begin in the key, the value or the headers."""
+    return [Search(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
+
+
+class RecordMasker(FieldMasker):
+    def __init__(
+        self, pseudonyms: Pseudonyms, values: Values | None, *, lists_fields: bool
+    ) -> None:
+        """`values` decodes with the registry of the source, if that has one."""
+        super().__init__(pseudonyms, lists_fields=lists_fields)
+        self._values = values
+
+    def record(self, record: Record, rules: Sequence[MaskRule], topic: str) -> Record:
+        """Return the masked record. Raises UsageError, which names its offset."""
+
+        def masked(content: bytes | None, searches: list[Search], *place: str) -> bytes | None:
+            try:
+                return self._part(content, searches, place, record.headers)
+            except Unmaskable as error:
+                reason = error.args
+            except (ValueError, RecursionError):
+                reason = ("it is nested too deeply, or has a number that JSON cannot hold",)
+            what = f"the {place[0]} at offset {record.offset} of {topic} cannot be masked"
+            raise UsageError(what, *reason)
+
+        headers, named, searches = [], dict(record.headers), searches_in("header", rules)
+        for name, content in record.headers:
+            own = [] if name in (KEY_HEADER, VALUE_HEADER) else into_field(searches, name, named)
+            # The header `user` has nothing to do with a rule for the header `user.id`.
+            own = [each for each in own if each.way is Way.AS_WRITTEN or not each.rest]
+            headers.append((name, masked(content, own, "header", name)))
+        key = masked(record.key, searches_in("key", rules), "key")
+        value = masked(record.value, searches_in("value", rules), "value")
+        return Record(value, key, headers or (), record.timestamp, record.offset)
+
+    def _part(
+        self,
+        content: bytes | None,
+        searches: list[Search],
+        place: FieldPath,
+        headers: Sequence[Header],
+    ) -> bytes | None:
+        own = self.arrive(searches, place)
+        if self._lists_fields and not searches:
+            self.note_clear(place, content and content.decode(errors="replace"))
+        if not searches or not content:
+            return content
+        whole = own.rule if own else None
+        if whole and whole.kind == "null":
+            return None
+        if whole and whole.keeps and not any(each.rest for each in searches):
+            return content
+        if whole and whole.kind == INTEGER:
+            if len(content) not in (4, 8):
+                raise Unmaskable(f"{whole} needs 4 or 8 bytes, and it has {len(content):,}")
+            number = self.leaf(int.from_bytes(content, signed=True), whole)
+            # The pseudonym of the lowest number can lie outside the range.
+            return int(number % 256 ** len(content)).to_bytes(len(content))
+        if len(place) == 1 and (decoded := self._decoded(content, headers, place == ("key",))):
+            self.schema_ids[place[0]] = decoded.id
+            return self._encoded(decoded, searches, place)
+        try:
+            value = json_text.read(content)
+        except ValueError:
+            value = None
+        if isinstance(value, dict | list | str):
+            if whole or not isinstance(value, str) or is_nested(value):
+                return json_text.write(self.value(value, searches, place)).encode()
+        elif whole and not whole.keeps:
+            text = content.decode(errors="surrogateescape")
+            if whole.kind in ("digits", "date") and not text.isprintable():
+                raise Unmaskable(f"it is binary data, most of which {whole} would keep")
+            return str(self.leaf(text, whole)).encode()
+        elif content == b"null":
+            return content
+        raise Unmaskable("it is no JSON object and names no schema, so rules find no field in it")
+
+    def _decoded(self, content: bytes, headers: Sequence[Header], is_key: bool) -> Decoded | None:
+        hint = f'key = "{INTEGER}", if the key is a number in 4 or 8 bytes' * is_key
+        try:
+            found = self._values.decode(content, headers, is_key=is_key) if self._values else None
+        except Undecodable as error:
+            why = error.summary if isinstance(error, SchemaMismatch) else str(error)
+            raise Unmaskable(why, hint) from None
+        header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER)
+        if found or not (content[0] == 0 or header):
+            return found
+        if self._values or len(content) < 5:
+            raise Unmaskable("it is binary data that names no schema", hint)
+        hint = f"--from-registry URL, or {hint}" if is_key else "--from-registry URL"
+        raise Unmaskable("it seems to name a schema, and the source has no registry", hint)
+
+    def _encoded(self, decoded: Decoded, searches: list[Search], place: FieldPath) -> bytes:
+        try:
+            return decoded.with_value(self.value(decoded.value, searches, place))
+        except InvalidValue:
+            pass  # Its message quotes the record, so the cause is found by trying each rule.
+        hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
+        for tried in ([], *([each] for each in searches)):
+            try:
+                decoded.with_value(self.value(decoded.value, tried, place))
+            except InvalidValue:
+                if not tried:
+                    raise Unmaskable(f"it does not fit schema {decoded.id}") from None
+                why = f"schema {decoded.id} does not allow the result of {tried[0].rule}"
+                raise Unmaskable(why, hint) from None
+        raise Unmaskable(f"schema {decoded.id} does not allow the result of the rules", hint)

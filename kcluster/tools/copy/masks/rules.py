@@ -1,0 +1,94 @@
+"""Reads the rule file of `kcluster copy --mask`, such as:
+
+[orders]
+key = "digits"
+value.customer.email = "email"
+header.user = "name"
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from kcluster.basics.model import printable
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.observe.files.encodings import read_toml
+from kcluster.tools.copy.masks.pseudonyms import KINDS
+
+CONSTANT: Final = "constant:"
+INTEGER: Final = "binary-integer"
+"""The 4 or 8 bytes of Kafka's IntegerSerializer and LongSerializer."""
+_ALL_KINDS: Final = (*KINDS, INTEGER, "null", "keep", f"{CONSTANT}VALUE")
+
+FieldPath = tuple[str, ...]
+"""The part of a record (key, value or header), and the names that lead to a field in it."""
+
+
+@dataclass(eq=False, slots=True)
+class MaskRule:
+    topics: str
+    """The name of the rule's table: a topic, or a pattern with `*`."""
+    spelling: FieldPath
+    """The path as the file has it."""
+    kind: str
+    path: FieldPath = field(init=False)
+    """The path as `plain` spells it."""
+
+    def __post_init__(self) -> None:
+        self.path = tuple(map(plain, self.spelling))
+
+    @property
+    def keeps(self) -> bool:
+        return self.kind == "keep"
+
+    def __str__(self) -> str:
+        return f'{path_text(self.spelling)} = "{printable(self.kind)}"'
+
+
+def plain(name: str) -> str:
+    """Protobuf's JSON has `firstName` for the field `first_name`. A rule may use either."""
+    return name.lower().replace("_", "").replace("-", "")
+
+
+def path_text(path: FieldPath) -> str:
+    return printable(".".join(path))
+
+
+def read_rules(file: Path) -> list[MaskRule]:
+    """Return the rules in their order, but those with `*` first, so that the others override them.
+    Raises UsageError for a wrong file."""
+
+    def wrong(what: str, why: str) -> UsageError:
+        return InvalidInput(printable(f"{file}: {what}"), printable(why))
+
+    rules = []
+    for topics, table in read_toml(file).items():
+        if not isinstance(table, dict):
+            raise wrong(f"{topics} belongs to no topic", "rules follow a line such as [orders]")
+        for keys, kind in _flat(table):
+            part, *fields = (*keys[0].split("."), *keys[1:])
+            name = ".".join(keys)
+            if part not in ("key", "value", "header") or (part == "header" and not fields):
+                why = "a rule begins with key, value or header.NAME; a topic with dots needs quotes"
+                raise wrong(f"[{topics}] has the unknown key {name}", f'{why}: ["shop.orders"]')
+            if not (kind in _ALL_KINDS or (isinstance(kind, str) and kind.startswith(CONSTANT))):
+                why = f"the kinds are {', '.join(_ALL_KINDS)}"
+                raise wrong(f"{name} of [{topics}] has the unknown kind {kind!r}", why)
+            if any("[" in each for each in fields):
+                why = "a rule applies to all items of an array, as in value.items.note"
+                raise wrong(f"{name} of [{topics}] has brackets", why)
+            rules.append(MaskRule(topics, (part, *fields), kind))
+    if not rules:
+        raise wrong("it has no rule", 'a rule is value.email = "email", after a line like [orders]')
+    return sorted(rules, key=lambda rule: ("*" not in rule.topics, "*" not in rule.path))
+
+
+def _flat(table: dict[str, Any], *keys: str) -> Iterator[tuple[tuple[str, ...], Any]]:
+    for name, value in table.items():
+        if isinstance(value, dict) and value:
+            yield from _flat(value, *keys, name)
+        else:
+            yield (*keys, name), value

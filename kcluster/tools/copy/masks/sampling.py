@@ -1,0 +1,57 @@
+"""Reads a sample of the records of a topic, on which the plan tries the rules of masks."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
+from kcluster.client_core.shared_requests import SharedRequests
+from kcluster.client_core.side_by_side import Semaphore, together
+from kcluster.tools.copy.reading import Reader
+from kcluster.tools.copy.task import TopicTask
+from kcluster.wire.records import Record
+
+RECORDS_MAX: Final = 2_000
+PARTITIONS_MAX: Final = 10
+FETCHES_MAX: Final = 2
+"""A sample has at most so many records of so many partitions, and takes them from at most so many
+responses at each end of a partition."""
+
+
+def sample(
+    turns: Semaphore,
+    source: SharedRequests,
+    task: TopicTask,
+    on_record: Callable[[str, Record], object],
+) -> Operation[None]:
+    """Read the newest records of the longest partitions, and the oldest ones unless the copy leaves
+    these out. The copy itself reports a partition that cannot be read."""
+
+    def offsets(tp: TopicPartition) -> Operation[range]:
+        with contextlib.suppress(Stopped):
+            start = (yield source.ask(LIST, tp, EARLIEST)).offset
+            return range(start, (yield source.ask(LIST_COMMITTED, tp, LATEST)).offset)
+        return range(0)
+
+    def read(tp: TopicPartition, wanted: range) -> Operation[None]:
+        reader = Reader(source, tp, wanted.start, wanted.stop)
+        reader.fetches_left = FETCHES_MAX
+        with contextlib.suppress(Stopped):
+            while part := (yield from reader.records()):
+                for record in part:
+                    on_record(task.name, record)
+
+    partitions = [TopicPartition(task.name, index) for index in range(source.partitions(task.name))]
+    found = yield from together(map(offsets, partitions))
+    filled = [(tp, each) for tp, each in zip(partitions, found, strict=True) if each]
+    chosen = sorted(filled, key=lambda each: -len(each[1]))[:PARTITIONS_MAX]
+    count = RECORDS_MAX // (2 * len(chosen) or 1)
+    reads = [read(tp, each[-count:]) for tp, each in chosen]
+    if task.selection.last is None and task.selection.since_ms is None:
+        reads += [read(tp, each[:-count][:count]) for tp, each in chosen]
+    yield from together(map(turns.run, reads))

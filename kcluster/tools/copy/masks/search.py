@@ -1,0 +1,194 @@
+"""Follows the path of a rule into a decoded key or value, whatever shape the record has.
+
+For the rule `value.customer.email`, a search finds the field in one of three ways:
+
+    AS_WRITTEN  {"customer": {"email": ...}}, also in arrays and in JSON that a text holds
+    EQUIVALENT  {"customer.email": ...}, or in the payload of a well-known envelope
+    ELSEWHERE   {"order": {"customer": {"contact": {"email": ...}}}} or {"customer_email": ...}
+
+A search looks ELSEWHERE only below an object in which the first two ways find nothing, and in a
+field that is named like a payload. So a record that fits a rule keeps its other fields. A `keep`
+rule applies only AS_WRITTEN, because any other match would let more data pass in clear.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import enum
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, NamedTuple
+
+from kcluster.registry.formats import json_text
+from kcluster.registry.formats.avro_values import Branch
+from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, plain
+
+ENVELOPES: Final = {
+    "payload": "schema",  # Kafka Connect's JsonConverter
+    "data": "specversion",  # CloudEvents
+    **dict.fromkeys(("before", "after", "patch", "updateDescription"), "op"),  # Debezium
+    "old": "data",  # Maxwell and Canal
+    "previous_attributes": "object",  # Stripe
+}
+"""The fields that hold a payload, each with a field beside it by which its envelope is known."""
+
+_STATES: Final = (
+    ("before", "after", "patch", "updateDescription"),
+    ("data", "old"),
+    ("object", "previous_attributes"),
+)
+"""In a change event, the fields of each row hold states of the same object."""
+
+_SEPARATOR: Final = re.compile(r"(?:[./]|\[\d+\])+(?:\d+(?:[./]|$))*")
+"""A flat name has these between its names, as in `items[0].note` and `items.0.note`."""
+
+
+class Way(enum.IntEnum):
+    AS_WRITTEN = 0
+    EQUIVALENT = 1
+    ELSEWHERE = 2
+
+
+class Search(NamedTuple):
+    """How far a rule has come on its way into a record."""
+
+    rule: MaskRule
+    rest: FieldPath
+    """The names that are still to be found. Without any, the rule has arrived at its field."""
+    way: Way = Way.AS_WRITTEN
+    is_named: bool = True
+    """Whether the rule names the present field, and not only through `*`."""
+
+
+def into_fields(searches: list[Search], fields: Mapping[str, Any]) -> dict[str, list[Search]]:
+    """Return the searches that go on in each field of an object."""
+    found = {name: into_field(searches, name, fields) for name in fields}
+    for search in searches:
+        if search.rule.keeps:
+            continue
+        is_lost = not _arrives(search, fields) and _may_be_in(search, fields)
+        for name in fields if is_lost else fields.keys() & ENVELOPES:
+            below = _elsewhere(search, name)
+            # Connect's schema has no data, and a search that has entered a field looks on in it.
+            is_open = is_lost and not (name == "schema" and "payload" in fields)
+            is_open = is_open and not _steps(search, name, fields)
+            # An envelope of the user's own may have an `id`, as its payload has.
+            if is_open or (name in ENVELOPES and _arrives(below, fields[name])):
+                found[name] = list(dict.fromkeys([*found[name], below]))
+    return found
+
+
+def into_field(searches: Iterable[Search], name: str, fields: Mapping[str, Any]) -> list[Search]:
+    """Return the searches whose next name is the field `name`, which is one of `fields`."""
+    found = [step for each in searches for step in _steps(each, name, fields)]
+    return found and [x for x in dict.fromkeys(found) if not _gives_way(x, found, name, fields)]
+
+
+def deciding(arrived: list[Search]) -> Search:
+    """Choose among the searches that have arrived at a field. The last rule that applies as written
+    counts, unless it keeps the field only through `*`."""
+    written = [each for each in arrived if each.way is Way.AS_WRITTEN]
+    others = [each for each in arrived if each.way is not Way.AS_WRITTEN]
+    if written and not (others and written[-1].rule.keeps and not written[-1].is_named):
+        return written[-1]
+    return min(reversed(others), key=lambda each: each.way)
+
+
+def is_nested(value: object) -> bool:
+    """Whether a value is a text that seems to hold JSON objects, perhaps encoded several times."""
+    return isinstance(value, str) and re.match(r'[\s["\\]*{', value) is not None
+
+
+def is_in_text(search: Search, text: str) -> bool:
+    """Whether a text seems to hold the field, as `Customer(email=...)`, XML or base64 can."""
+    if text.startswith(("eyJ", "W3si")):  # JSON that begins with {" or [{" in base64
+        with contextlib.suppress(ValueError):
+            text = base64.urlsafe_b64decode(text + "==").decode(errors="replace")
+    names, text = [name for name in _split(search.rest) if name != "*"], plain(text)
+    if not names or not all(name in text for name in names):
+        return False
+    name = re.escape(names[-1])
+    forms = rf"""(?<!\w){name}(\s*=|["'\\]+\s*[:=]|>)|(^|[({{,;\n])[ \t]{{0,40}}{name}\s*:"""
+    return re.search(forms, text) is not None
+
+
+def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> list[Search]:
+    rule, rest, way, _ = search
+    spelled = plain(name)
+    steps = [Search(rule, rest[1:], way, rest[0] != "*")] if rest[0] in ("*", spelled) else []
+    is_flat = "." in rest[0] or not spelled.isalnum()
+    if rule.keeps or not (is_flat or name in ENVELOPES or name == "value"):
+        return steps
+    way = max(way, Way.EQUIVALENT)
+    wanted, given = _split(rest), _split([spelled])
+    if is_flat and given and all(x in ("*", y) for x, y in zip(wanted, given, strict=False)):
+        steps.append(Search(rule, wanted[len(given) :], way, is_named=False))
+    if name in ENVELOPES and ENVELOPES[name] in fields:
+        steps.append(Search(rule, rest, way, is_named=False))
+        if any(name in row and rest[0] in map(plain, row) for row in _STATES):
+            steps.append(Search(rule, rest[1:], way, is_named=False))
+    # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
+    label = fields.get("name", fields.get("key")) if name == "value" else None
+    if isinstance(label, str) and plain(label) == rest[0]:
+        steps.append(Search(rule, rest[1:], way))
+    return steps
+
+
+def _may_be_in(search: Search, fields: Mapping[str, Any]) -> bool:
+    """A quick test that spares most records a search for an optional field: it is only true if
+    their text has the names, or has escapes or base64 that could hide these."""
+    text = plain(str(fields))
+    is_shown = all(name in text or not name.isalnum() for name in search.rest)
+    return is_shown or any(each in text for each in ("\\u", "eyj", "w3si"))
+
+
+def _elsewhere(search: Search, name: str) -> Search:
+    """Go on in a field that the rule does not name. A flat name can have some of its names."""
+    rest, given = _split(search.rest), _split([plain(name)])
+    if len(rest) > 1 and "".join(given).endswith("".join(rest)):
+        rest = ()
+    for each in given if len(given) > 1 else ():
+        rest = rest[1:] if rest[:1] == (each,) else rest
+    return Search(search.rule, rest, Way.ELSEWHERE, is_named=False)
+
+
+def _arrives(search: Search, value: Any) -> bool:
+    """Whether the search finds its field in a value without looking elsewhere."""
+    if not search.rest:
+        return True
+    if isinstance(value, list | Branch):
+        items = value.values() if isinstance(value, Branch) else value
+        return any(_arrives(search, item) for item in items)
+    if isinstance(value, dict):
+        steps = ((step, name) for name in value for step in _steps(search, name, value))
+        return any(_arrives(step, value[name]) for step, name in steps)
+    with contextlib.suppress(ValueError):
+        return is_nested(value) and _arrives(search, json_text.read(value))
+    return False
+
+
+def _gives_way(search: Search, found: list[Search], name: str, fields: Mapping[str, Any]) -> bool:
+    """Whether a rule leaves the field `name` to one that spells it exactly, as `id` leaves `_id`.
+    In a doubtful case, the rule that masks stays."""
+    rule = search.rule
+    if search.way is not Way.AS_WRITTEN or not search.is_named:
+        return False
+    index = len(rule.path) - len(search.rest) - 1
+    if rule.spelling[index] == name:
+        return False
+    twins = [
+        each.rule
+        for each in found
+        if each.way is Way.AS_WRITTEN and each.rule is not rule and each.rule.path == rule.path
+    ]
+    exact = [each for each in twins if each.spelling[index] == name]
+    if rule.spelling[index] in fields:
+        return rule.keeps or bool(exact)
+    if rule.keeps:
+        return bool(exact) or any(each.topics == rule.topics and not each.keeps for each in twins)
+    return any(each.topics == rule.topics for each in exact)
+
+
+def _split(names: Iterable[str]) -> FieldPath:
+    return tuple(part for name in names for part in _SEPARATOR.split(name) if part)

@@ -1,0 +1,113 @@
+"""Reads the fields of the schema versions of a topic, and finds a field that was renamed."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from typing import Any, Final
+
+from kcluster.basics.model import printable
+from kcluster.registry.client import RegistryClient, subject_path
+from kcluster.registry.formats.schema import Schema, SchemaField
+from kcluster.tools.copy.masks.fields import FieldMasker
+from kcluster.tools.copy.masks.mistakes import nearest_field
+from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text
+
+FIELDS_MAX: Final = 5_000
+DEPTH_MAX: Final = 12
+"""A recursive type has fields without end, so only the outermost ones of a version are read."""
+
+
+class Version:
+    """The fields of one version of a subject. Their paths begin with `part`: key or value."""
+
+    def __init__(self, name: str, id: int, part: str, schema: Schema) -> None:
+        self.name, self.id = name, id
+        self._inside: dict[FieldPath, list[SchemaField]] = {}
+        found: list[tuple[FieldPath, SchemaField]] = [((part,), each) for each in schema.fields()]
+        self.flaw = "" if found else schema.flaw
+        """Why the fields are not known."""
+        for place, field in found:
+            self._inside.setdefault(place, []).append(field)
+            if len(place) < DEPTH_MAX:
+                inner = itertools.islice(field.inside(), max(FIELDS_MAX - len(found), 0))
+                found += [((*place, field.name), each) for each in inner]
+
+    def example(self, place: FieldPath) -> dict[str, Any] | None:
+        """A value for this place that has all fields. The innermost ones are null."""
+        names = dict.fromkeys(each.name for each in self._inside.get(place, ()))
+        return {name: self.example((*place, name)) for name in names} or None
+
+    def paths_in(self, other: Version, path: FieldPath) -> Iterator[FieldPath]:
+        """The paths that the field at `path` of this version may have in a neighbouring one."""
+        if not path[1:]:
+            yield path
+            return
+        ours = self._inside.get(path[:-1], [])
+        own = [each for each in ours if each.name == path[-1]]
+        marks, types = {mark for x in own for mark in x.marks}, {x.type for x in own} - {""}
+        for place in self.paths_in(other, path[:-1]):
+            theirs = other._inside.get(place, [])
+            names = {x.name for x in theirs if x.name == path[-1] or not marks.isdisjoint(x.marks)}
+            if not names:  # A field of the same type may have gone just when this one came.
+                names = {x.name for x in theirs if x.type in types} - {x.name for x in ours}
+            yield from ((*place, name) for name in sorted(names))
+
+
+Tried = tuple[Version, FieldMasker]
+"""A version, and what the rules have found in its example."""
+
+
+def renamed(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
+    """Find the fields that are masked in one version, and pass in clear under another name in
+    another version. Yields the rule, a sentence, and the path that lacks a rule."""
+    told = set()
+    for rule, one, path, other, new in (*_by_identity(versions), *_by_name(versions)):
+        if not any(new[:end] in told for end in range(len(new) + 1)):
+            told.add(new)
+            text = f"{path_text(path)} of {one.name} may be {path_text(new)} in {other.name}"
+            yield rule, printable(f"{text}, which has no rule"), new
+
+
+_Renaming = tuple[MaskRule, Version, FieldPath, Version, FieldPath]
+
+
+def _by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
+    """Follow each masked field into the versions before and after its own."""
+    pairs = (*itertools.pairwise(versions), *itertools.pairwise(reversed(versions)))
+    for (one, ours), (other, theirs) in pairs:
+        for path, rule in ours.masked.items():
+            for new in one.paths_in(other, path):
+                if new != path and any(each[: len(new)] == new for each in theirs.clear):
+                    yield rule, one, path, other, new
+
+
+def _by_name(versions: list[Tried]) -> Iterator[_Renaming]:
+    """Look for a similar name in the versions that lack the field of a rule. A field is often
+    renamed in two steps, so that a version between has both names."""
+    paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
+    for rule, (one, path) in paths.items():
+        beside = set.intersection(*(set(each.clear) for _, each in versions if rule in each.found))
+        for other, theirs in versions:
+            if rule not in theirs.found and rule not in theirs.elsewhere:
+                others = [each for each in theirs.clear if each not in beside]
+                if new := nearest_field(rule, others, has_parent=False):
+                    yield rule, one, path, other, new
+
+
+def subjects_of(registry: RegistryClient, own: str, id: int | str | None) -> list[str]:
+    """The subjects that have the schema with this id, or `own` if that is one of them."""
+    if not isinstance(id, int):
+        return [own]
+    names = registry.find(list[str], "GET", f"/schemas/ids/{id}/subjects?deleted=true")
+    return [own] if not names or own in names else names
+
+
+def versions_of(registry: RegistryClient, subject: str, part: str) -> Iterator[Version]:
+    """All versions in their order. Records can still have one that is soft-deleted."""
+    path = f"{subject_path(subject)}/versions?deleted=true"
+    for number in sorted(registry.find(list[int], "GET", path) or ()):
+        entry = registry.version(subject, number, deleted=True)
+        yield Version(
+            f"version {number} of {subject}", entry.id or 0, part, registry.parsed(entry)[0]
+        )

@@ -1,0 +1,85 @@
+"""Makes the batches for the target: passes large ones on, joins small ones, and splits those that
+the target refuses as too large.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from kcluster.tools.copy.reading import Batch
+from kcluster.wire.compression import Compression
+from kcluster.wire.records import (
+    COMPRESSION_MASK,
+    HEADER,
+    LENGTH_OVERHEAD,
+    MAGIC,
+    BatchBuilder,
+    Buffer,
+    crc_of,
+    read_header,
+)
+
+BATCH_BYTES_MAX: Final = 1 << 20
+"""The largest batch that the copy builds. The default of `max.message.bytes` is just above it."""
+PASS_BYTES_MIN: Final = 48 << 10
+"""Smaller batches are joined, because a request carries only one batch of a partition."""
+FRAMING_BYTES_MAX: Final = 32
+"""What a record needs besides its key, value and headers."""
+
+
+@dataclass(frozen=True, slots=True)
+class Packed:
+    data: Buffer
+    count: int
+    after: int
+    """The source's offset after its last record."""
+
+    def signed(self, producer_id: int, sequence: int) -> bytearray:
+        """The batch as this producer sends it, outside of any transaction."""
+        old, batch = read_header(self.data), bytearray(self.data)
+        HEADER.pack_into(
+            batch, 0, 0, len(batch) - LENGTH_OVERHEAD, -1, MAGIC, 0,
+            old.attributes & COMPRESSION_MASK, self.count - 1, old.base_timestamp,
+            old.max_timestamp, producer_id, 0, sequence, self.count,
+        )  # fmt: skip
+        batch[17:21] = crc_of(batch, 0, len(batch)).to_bytes(4, "big")
+        return batch
+
+
+class Packer:
+    def __init__(self, bytes_max: int) -> None:
+        """Only a batch with a single record is larger than `bytes_max`."""
+        self._bytes_max = bytes_max
+        self._builder = BatchBuilder()
+        self._compression = Compression.NONE
+        self._after = 0
+
+    def add(self, batch: Batch, *, is_last: bool) -> Iterator[Packed]:
+        """The batches that are complete with this one."""
+        header = batch.header
+        is_alone = is_last and not self._builder.count
+        fits = header.size <= self._bytes_max
+        if batch.is_whole and fits and (is_alone or header.size >= PASS_BYTES_MIN):
+            yield from self.flush()
+            yield Packed(batch.data, header.record_count, header.last_offset + 1)
+            return
+        for part in batch.parts:
+            compression = Compression(header.compression)
+            for record in part:
+                key, value, headers = record.key, record.value, record.headers
+                size = FRAMING_BYTES_MAX + len(key or b"") + len(value or b"")
+                for name, content in headers:
+                    size += 10 + len(name.encode(errors="surrogateescape")) + len(content or b"")
+                if self._builder.size + size > self._bytes_max:
+                    yield from self.flush()
+                self._builder.append(record.timestamp, key, value, headers)
+                self._after = record.offset + 1
+                self._compression = compression or self._compression
+
+    def flush(self) -> Iterator[Packed]:
+        if count := self._builder.count:
+            data = self._builder.build(compression=self._compression)
+            self._builder, self._compression = BatchBuilder(), Compression.NONE
+            yield Packed(data, count, self._after)

@@ -1,0 +1,225 @@
+"""Reads the committed records between two offsets of a partition, and selects and changes them."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core import fetch_requests
+from kcluster.client_core.admin import Future, Operation, Stopped
+from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
+from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
+from kcluster.client_core.shared_requests import SharedRequests
+from kcluster.errors import RemoteProtocolError, UsageError
+from kcluster.tools.copy.task import TopicTask
+from kcluster.wire.markers import read_marker
+from kcluster.wire.records import (
+    DELETE_HORIZON,
+    LOG_APPEND_TIME,
+    BatchHeader,
+    Record,
+    read_parts,
+)
+
+OUT_OF_RANGE_MAX: Final = 20
+"""How often a Fetch is repeated whose offset is out of range only in the view of that Fetch."""
+
+
+def digest(record: Record, *, has_time: bool = True) -> int:
+    """A hash of the content of a record. It can be compared only within one process."""
+    return hash((has_time and record.timestamp, record.key, record.value, *record.headers))
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """Which records are copied, and how they are changed. By default all, as they are."""
+
+    since_ms: int | None = None
+    keys: frozenset[bytes] = frozenset()
+    sample: float | None = None
+    change: Callable[[Record], Record] | None = None
+
+    @staticmethod
+    def of(task: TopicTask, since_ms: int | None) -> Rule:
+        return Rule(since_ms, task.selection.keys, task.selection.sample, task.change)
+
+    def apply(self, records: list[Record]) -> Iterator[list[Record]]:
+        """One part. If a record cannot be changed, the part ends there, and Stopped follows."""
+        if self.since_ms is not None:
+            records = [each for each in records if each.timestamp >= self.since_ms]
+        if self.keys:
+            records = [each for each in records if each.key in self.keys]
+        if self.sample is not None:
+            records = [each for each in records if _lot(each) < self.sample]
+        if self.change is None:
+            yield records
+            return
+        changed: list[Record] = []
+        for record in records:
+            try:
+                new = self.change(record)
+            except UsageError as error:
+                yield changed
+                why = f"{error.what}: {error.why}" if error.why else error.what
+                raise Stopped(why, error.hint) from None
+            changed.append(Record(new.value, new.key, new.headers, new.timestamp, record.offset))
+        yield changed
+
+
+ALL: Final = Rule()
+
+
+def _lot(record: Record) -> float:
+    """A number from 0 to below 1 that depends only on the key, or without one on the offset."""
+    key = b"%d" % record.offset if record.key is None else record.key
+    return (int.from_bytes(hashlib.blake2b(key, digest_size=8).digest(), "big") >> 11) / (1 << 53)
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    header: BatchHeader
+    data: memoryview
+    is_whole: bool
+    """Whether a producer could send its records as they are: all are wanted and stay unchanged,
+    their offsets have no gaps, and their timestamps are those that readers see."""
+    parts: Iterator[list[Record]]
+    """Decodes the wanted records."""
+
+
+class Reader:
+    def __init__(
+        self, cluster: SharedRequests, tp: TopicPartition, start: int, end: int, rule: Rule = ALL
+    ) -> None:
+        self.position = start
+        """The offset after the batches that were returned or skipped."""
+        self.end = end
+        """The reader returns no record from this offset on."""
+        self.fetches_left = -1
+        """The reader ends after this many responses. A negative number means no limit."""
+        self.trimmed = 0
+        """How many offsets were skipped because they are below the log start offset."""
+        self.log_start = start
+        """The reader has seen nothing that the log has deleted from this offset on."""
+        self.absent = 0
+        """The sum of `trimmed` and the number of offsets that compaction has removed."""
+        self._cluster, self._tp, self._rule = cluster, tp, rule
+        self._takes_all = rule == ALL
+        self._batches: Iterator[Batch] = iter(())
+        self._parts: Iterator[list[Record]] = iter(())
+        self._ahead: Future[Any] | None = None
+
+    def batch(self) -> Operation[Batch | None]:
+        """The next batch with committed records; None at the end."""
+        while (batch := next(self._batches, None)) is None and self.position < self.end:
+            yield from self._fetch()
+        return batch
+
+    def records(self) -> Operation[list[Record]]:
+        """The next wanted records; none at the end."""
+        while not (part := next(self._parts, None)):
+            if part is None:
+                if (batch := (yield from self.batch())) is None:
+                    return []
+                self._parts = batch.parts
+        return part
+
+    def _fetch(self) -> Operation[None]:
+        cluster, tp = self._cluster, self._tp
+        for _ in range(OUT_OF_RANGE_MAX):
+            future, self._ahead = self._ahead or cluster.ask(FETCH, tp, self.position), None
+            part = yield future
+            if not part.error_code:
+                break
+            start = min((yield cluster.ask(LIST, tp, EARLIEST)).offset, self.end)
+            if start > self.position:
+                self.trimmed += start - self.position
+                self.absent += start - self.position
+                self.position = self.log_start = start
+                return
+        else:
+            end = (yield cluster.ask(LIST, tp, LATEST)).offset
+            raise Stopped(
+                f"{cluster.name} has lost records: it ends at {end}, before {self.position}"
+            )
+        batches = _batches(cluster, self.position, part)
+        fetched = batches[-1].header.last_offset + 1
+        self.fetches_left -= 1
+        if not self.fetches_left:
+            self.end = min(self.end, fetched)
+        if fetched < self.end:
+            self._ahead = cluster.ask(FETCH, tp, fetched)
+        self._batches = self._committed(batches)
+
+    def _committed(self, batches: list[fetch_requests.Batch]) -> Iterator[Batch]:
+        for batch in batches:
+            header = batch.header
+            start, after = self.position, header.last_offset + 1
+            if start >= self.end:
+                return
+            if not batch.is_intact:
+                raise self._damaged(header, "its CRC is wrong")
+            if after <= start:
+                continue
+            removed = header.last_offset_delta + 1 - header.record_count
+            self.absent += max(min(header.base_offset, self.end) - start, 0) + removed
+            self.position = min(after, self.end)
+            if not batch.has_records or header.base_offset >= self.end:
+                continue
+            is_inside = start <= header.base_offset and after <= self.end
+            is_plain = not removed and not header.attributes & (LOG_APPEND_TIME | DELETE_HORIZON)
+            parts = self._decode(header, batch.data, None if is_inside else range(start, self.end))
+            yield Batch(header, batch.data, is_inside and is_plain and self._takes_all, parts)
+
+    def _decode(
+        self, header: BatchHeader, batch: memoryview, wanted: range | None
+    ) -> Iterator[list[Record]]:
+        try:
+            for part in read_parts(batch, name_errors="surrogateescape"):
+                inside = part if wanted is None else [one for one in part if one.offset in wanted]
+                yield from self._rule.apply(inside)
+        except RemoteProtocolError as error:
+            raise self._damaged(header, str(error)) from None
+
+    def _damaged(self, header: BatchHeader, why: str) -> Stopped:
+        return Stopped(
+            f"the batch at offset {header.base_offset} of {self._cluster.name} is damaged: {why}"
+        )
+
+
+def has_committed(
+    cluster: SharedRequests, tp: TopicPartition, start: int, end: int
+) -> Operation[bool]:
+    """Whether there are committed records from `start`, the last stable offset, to before `end`.
+    An open transaction holds them back from the readers above."""
+    producers = set()
+    while (
+        start < end and not (part := (yield cluster.ask(FETCH_UNCOMMITTED, tp, start))).error_code
+    ):
+        for batch in _batches(cluster, start, part):
+            header = batch.header
+            start = header.last_offset + 1
+            if header.base_offset >= end:
+                return False
+            if not header.is_transactional:
+                return True
+            if not header.is_control:
+                producers.add(header.producer_id)
+            elif header.producer_id in producers:
+                producers.remove(header.producer_id)
+                marker = read_marker(batch.data)
+                if marker is None or marker.is_commit:
+                    return True
+    return start < end
+
+
+def _batches(cluster: SharedRequests, position: int, part: Any) -> list[fetch_requests.Batch]:
+    """Return the batches in a partition's part of a Fetch response. There is at least one."""
+    batches, code = fetch_requests.batches_in(part)
+    if not batches:
+        why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
+        raise Stopped(f"the records of {cluster.name} from offset {position} on {why}")
+    return batches

@@ -1,0 +1,299 @@
+"""Copies the records of topics that exist on both sides. All I/O happens in the caller's thread.
+
+RecordCopy --> an operation for each partition --> SharedRequests (source, target) --> Driver
+
+The operations run in the core of the source, and wait for the responses of both cores.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import selectors
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Self
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.connect import Target
+from kcluster.client.driver import LOGGER, STEP_MS_MAX, Driver
+from kcluster.client_core.admin import Operation, Running, Start, Stopped
+from kcluster.client_core.shared_requests import PATIENCE, SharedRequests
+from kcluster.client_core.side_by_side import Semaphore, together
+from kcluster.errors import UsageError
+from kcluster.tools.copy.beginning import begin
+from kcluster.tools.copy.comparison import Comparison
+from kcluster.tools.copy.masks.sampling import sample
+from kcluster.tools.copy.partition import AGAIN, PartitionCopy
+from kcluster.tools.copy.task import Finding, Progress, TopicTask
+from kcluster.tools.copy.translation import translate
+from kcluster.wire.records import Record
+
+TURNS: Final = 16
+"""So many partitions at a time have records in memory. Each has up to two fetch responses, one
+decoded part of a batch and one batch for the target."""
+
+FINISH_MS: Final = 10_000
+"""How long `finish` waits. What it leaves unsaved, the next run finds in the target."""
+WARN_MS: Final = 5_000
+"""After this time without a response, the reason is logged."""
+
+
+class RecordCopy:
+    def __init__(
+        self, source: Target, target: Target, tasks: Sequence[TopicTask], *, follows: bool
+    ) -> None:
+        """With `follows`, it copies new records until `finish`, and waits for brokers without a
+        limit."""
+        self._tasks, self._follows = tasks, follows
+        self._turns = Semaphore(TURNS)
+        self._copies: dict[TopicPartition, PartitionCopy] = {}
+        self._lacking: dict[str, Finding] = {}
+        """Topics of which one side lacks partitions."""
+        self._starting: Running[None] | None = None
+        self._runs: list[Running[None]] = []
+        self._is_finished = False
+        self._is_busy = False
+        """Whether the drivers have to take another step before the thread may wait."""
+        self._drivers: list[tuple[SharedRequests, Driver]] = []
+        self._warnings: dict[SharedRequests, str] = {}
+        with contextlib.ExitStack() as stack:
+            self._selector = stack.enter_context(selectors.DefaultSelector())
+            for name, cluster in (("the source", source), ("the target", target)):
+                transport = stack.enter_context(contextlib.closing(cluster.reach()))
+                core = SharedRequests(name, transport.brokers(), gives_up=not follows, hint=AGAIN)
+                self._drivers.append((core, Driver(core, transport, logs_waits=False)))
+                self._selector.register(transport.fileno(), selectors.EVENT_READ)
+            self._stack = stack.pop_all()
+        self._source, self._target = (core for core, _ in self._drivers)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    # --- what it reports
+
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether each partition is stopped, or has reached the end that it had at the start; with
+        `follows`, the end that it had a moment ago."""
+        has_started = self._starting is not None and self._starting.is_done
+        return has_started and all(each.is_caught_up for each in self._copies.values())
+
+    @property
+    def stopped(self) -> list[Finding]:
+        """The partitions that cannot go on."""
+        stopped = [each.stopped for each in self._copies.values() if each.stopped]
+        return [*stopped, *self._lacking.values()]
+
+    @property
+    def gaps(self) -> list[Finding]:
+        """What the source has deleted before it was copied, in this run or an earlier one."""
+        return [
+            Finding(
+                tp,
+                f"the source deleted {each.pairs.overtaken:,} offsets before they were copied",
+                "raise retention.ms and retention.bytes of the topic in the source",
+            )
+            for tp, each in self._copies.items()
+            if each.pairs is not None and each.pairs.overtaken
+        ]
+
+    @property
+    def open_transactions(self) -> dict[TopicPartition, int]:
+        """The partitions whose copy ends at a transaction that was open at first, each with the
+        first offset of that transaction."""
+        copies = [each for each in self._copies.values() if not each.stopped]
+        return {each.tp: each.end for each in copies if each.has_open_transaction}
+
+    @property
+    def held_back(self) -> dict[TopicPartition, int]:
+        """Those of `open_transactions` with committed records behind the transaction."""
+        found = self.open_transactions
+        return {tp: offset for tp, offset in found.items() if self._copies[tp].is_held_back}
+
+    # --- what it does
+
+    def foreign(self) -> list[Finding]:
+        """The partitions of the target with records that this copy has not written. Only reads."""
+        self._wait(self._refresh_metadata())
+        copies = [
+            self._new_copy(task, index)
+            for task in self._tasks
+            for index in range(self._target.partitions(task.name))
+        ]
+        self._wait(together([each.guarded(each.check()) for each in copies]))
+        return [each.stopped for each in copies if each.stopped]
+
+    def sample(self, on_record: Callable[[str, Record], object]) -> None:
+        """Only read the oldest and the newest records of some partitions of each topic that has
+        masks, and pass each one on with its topic."""
+        self._wait(self._refresh_metadata())
+        for task in filter(lambda task: task.change, self._tasks):
+            self._wait(sample(self._turns, self._source, task, on_record))
+
+    def step(self, timeout_ms: int = STEP_MS_MAX) -> Progress:
+        """Copy for about this time, or until the copy has caught up."""
+        if self._starting is None:
+            self._starting = self._start(self._add_partitions())
+        until_ms, was_caught_up = self._now_ms() + timeout_ms, self._follows and self.is_caught_up
+        self._turn(0)
+        while (left_ms := until_ms - self._now_ms()) > 0 and (
+            was_caught_up or not self.is_caught_up
+        ):
+            self._turn(left_ms)
+        _raise_if_stopped(self._starting)
+        copies = self._copies.values()
+        begun = [(each.pairs, each.end) for each in copies if each.pairs is not None]
+        return Progress(
+            sum(each.records for each in copies),
+            sum(each.bytes for each in copies),
+            sum(pairs.source - pairs.sources[0] for pairs, _ in begun),
+            sum(max(end, pairs.source) - pairs.sources[0] for pairs, end in begun),
+        )
+
+    def refresh(self) -> None:
+        """Have the next steps copy the partitions that were added on both sides."""
+        if self._starting is not None and self._starting.is_done:
+            self._starting = self._start(self._add_partitions())
+
+    def finish(self) -> None:
+        """Stop reading, wait for the batches that are on their way, and save the pairs."""
+        self._is_finished = self._source.gives_up = self._target.gives_up = True
+        for each in self._copies.values():
+            each.is_ending = True
+        until_ms = self._now_ms() + FINISH_MS
+        while not all(run.is_done for run in self._runs) and self._now_ms() < until_ms:
+            self._turn(STEP_MS_MAX)
+
+    def translate(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+        """For offsets of the source, the target's offsets of the first copied records at or after
+        them. An offset that the copy has not reached is left out, except after `finish` in a
+        partition that was copied to its end: it then gives the end of the target."""
+        found: dict[TopicPartition, int] = {}
+
+        def one(copy: PartitionCopy, offset: int) -> Operation[None]:
+            is_whole = copy.is_caught_up and not (copy.stopped or copy.is_held_back)
+            if self._is_finished and copy.pairs and is_whole:
+                offset = min(offset, copy.pairs.source)
+            with contextlib.suppress(Stopped):
+                if (new := (yield from translate(copy, offset))) is not None:
+                    found[copy.tp] = new
+
+        operations = [one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies]
+        self._wait(together(map(self._turns.run, operations)))
+        return found
+
+    def compare(self, on_progress: Callable[[Progress], object] = lambda _: None) -> list[Finding]:
+        """After `finish`: the first difference of each partition that is not stopped."""
+        comparisons = {
+            tp: Comparison(each)
+            for tp, each in self._copies.items()
+            if each.pairs is not None and not each.stopped
+        }
+        total = sum(each.total for each in comparisons.values())
+        started = {tp: self._start(self._turns.run(one.run())) for tp, one in comparisons.items()}
+        for running in started.values():
+            while not running.is_done:
+                self._turn(STEP_MS_MAX)
+                on_progress(Progress(0, 0, sum(each.done for each in comparisons.values()), total))
+        return [
+            Finding(tp, running.error.text, running.error.hint)
+            for tp, running in started.items()
+            if isinstance(running.error, Stopped)
+        ]
+
+    # --- topics
+
+    def _new_copy(self, task: TopicTask, index: int) -> PartitionCopy:
+        return PartitionCopy(self._turns, self._source, self._target, task, index)
+
+    def _refresh_metadata(self) -> Operation[None]:
+        names = [task.name for task in self._tasks]
+        yield from together([self._source.refresh(names), self._target.refresh(names)])
+
+    def _add_partitions(self) -> Operation[None]:
+        source, target = self._source, self._target
+        until_ms = source.now_ms + PATIENCE.topic_ms
+        yield from self._refresh_metadata()
+        # Brokers learn of new topics and partitions a moment after they were created.
+        while source.now_ms < until_ms and any(
+            target.partitions(task.name) < source.partitions(task.name)
+            for task in self._tasks
+            if task.name not in self._lacking
+        ):
+            yield source.pause()
+            yield from self._refresh_metadata()
+        whole = [self._add_topic(task) for task in self._tasks if task.selection.last is None]
+        yield from together(whole)
+        for task in self._tasks:
+            if task.selection.last is not None:  # One at a time, because each needs memory.
+                yield from self._add_topic(task)
+
+    def _add_topic(self, task: TopicTask) -> Operation[None]:
+        wanted, there = self._source.partitions(task.name), self._target.partitions(task.name)
+        known = 0
+        while TopicPartition(task.name, known) in self._copies:
+            known += 1
+        self._lacking.pop(task.name, None)
+        if not (wanted or known):
+            text = "the source does not have the topic, or hides it from this user"
+            self._lacking[task.name] = Finding(TopicPartition(task.name, 0), text)
+        elif max(there, known) < wanted:
+            text = f"the topic has {wanted} partitions in the source, and {there} in the target"
+            self._lacking[task.name] = Finding(TopicPartition(task.name, there), text)
+        new = [self._new_copy(task, index) for index in range(known, min(wanted, there))]
+        if not new or self._is_finished:
+            return
+        self._copies.update((each.tp, each) for each in new)
+        try:
+            yield from begin(new, self._copies[TopicPartition(task.name, 0)])
+        except Stopped as stopped:
+            for each in new:
+                each.stopped = each.stopped or Finding(each.tp, stopped.text, stopped.hint)
+        for each in new:
+            if not each.stopped:
+                self._runs.append((yield Start(each.run(follows=self._follows))))
+
+    # --- I/O
+
+    def _now_ms(self) -> int:
+        return self._drivers[0][1].now_ms()
+
+    def _start(self, operation: Operation[Any]) -> Running[Any]:
+        self._source.now_ms = self._target.now_ms = self._now_ms()
+        self._is_busy = True
+        return self._source.start(operation, self._source.now_ms, None)
+
+    def _wait(self, operation: Operation[Any]) -> None:
+        running = self._start(operation)
+        while not running.is_done:
+            self._turn(STEP_MS_MAX)
+        _raise_if_stopped(running)
+
+    def _turn(self, timeout_ms: int) -> None:
+        """Wait until one of the clusters responds or something is due, and do what follows."""
+        now_ms = self._now_ms()
+        deadlines = [core.next_deadline() for core, _ in self._drivers]
+        wait_ms = min([timeout_ms, *(each - now_ms for each in deadlines if each is not None)])
+        if not self._is_busy and wait_ms > 0:
+            self._selector.select(min(wait_ms, STEP_MS_MAX) / 1000)
+        self._source.now_ms = self._target.now_ms = self._now_ms()
+        self._is_busy = False
+        for core, driver in self._drivers:
+            self._is_busy |= driver.step(0)
+            self._warn(core)
+
+    def _warn(self, core: SharedRequests) -> None:
+        why = core.trouble(WARN_MS)
+        if why and not self._warnings.get(core):
+            logging.getLogger(LOGGER).warning("still waiting for %s: %s", core.name, why)
+        self._warnings[core] = why
+
+
+def _raise_if_stopped(running: Running[Any]) -> None:
+    if isinstance(running.error, Stopped):
+        raise UsageError("the copy cannot go on", running.error.text, running.error.hint)
+    if running.error is not None:
+        raise running.error

@@ -1,0 +1,97 @@
+"""What a copy tells its caller: the plan, the progress and the result."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+
+import msgspec
+
+from kcluster.errors import CheckFailed, UsageError
+from kcluster.tools.copy.groups import GroupResult
+from kcluster.tools.copy.task import Progress
+from kcluster.tools.copy.topics import TopicPlan
+
+
+class Problem(msgspec.Struct, frozen=True):
+    subject: str
+    """A topic, a partition, a group, or a part of the copy such as "schemas"."""
+    text: str
+    hint: str = ""
+
+    def error(self, kind: type[UsageError], what: str) -> UsageError:
+        """Return an error that has this problem as its reason."""
+        return kind(what, f"{self.subject}: {self.text}", self.hint)
+
+
+class Plan(msgspec.Struct):
+    topics: list[TopicPlan] = []
+    groups: list[str] = []
+    schemas: list[str] = []
+    masks: list[str] = []
+    """`schemas` and `masks` are sentences."""
+    acls: int | None = None
+    """The number of ACLs; None if they are not copied."""
+    users_to_create: list[str] = []
+    notes: list[Problem] = []
+    """What is left out, apart from the notes of the topics."""
+    refusals: list[Problem] = []
+    """If the plan has a refusal, the copy writes nothing."""
+
+
+class Result(msgspec.Struct):
+    is_complete: bool = False
+    """False if the copy was interrupted."""
+    records: int = 0
+    bytes: int = 0
+    """`records` and `bytes` count what this run has written."""
+    groups: list[GroupResult] = []
+    notes: list[Problem] = []
+    differences: list[Problem] = []
+
+
+class Report(msgspec.Struct, frozen=True):
+    plan: Plan
+    result: Result | None
+    """None after a dry run, or if the plan has a refusal."""
+
+    def check(self) -> None:
+        """Raise UsageError if the copy was refused or ended early, and CheckFailed if the clusters
+        differ. The error names the first reason."""
+        if self.plan.refusals:
+            raise self.plan.refusals[0].error(UsageError, "nothing was copied")
+        if self.result is not None and not self.result.is_complete:
+            raise UsageError("the copy was ended before it had caught up", "the same call goes on")
+        if self.result is not None and self.result.differences:
+            raise self.result.differences[0].error(CheckFailed, "the source and the target differ")
+
+
+class Watcher:
+    """A watcher gets the progress of a copy, and can end it. Subclasses override its methods."""
+
+    _ends: Callable[[], bool] | None = None
+
+    def __init__(self, ends: Callable[[], bool] | None = None) -> None:
+        """`ends` gives the result of `wants_end`."""
+        self._ends = ends
+
+    def planned(self, plan: Plan) -> None:
+        """The copy calls this once, before it has written anything."""
+
+    def writing(self) -> contextlib.AbstractContextManager[object]:
+        """The copy is inside this context while it changes the target."""
+        return contextlib.nullcontext()
+
+    def copied(self, progress: Progress) -> None:
+        """The copy calls this several times a second while it writes records."""
+
+    def compared(self, progress: Progress) -> None:
+        """The copy calls this while it compares both sides."""
+
+    def note(self, problem: Problem) -> None:
+        """Something has happened that should be known before the end."""
+
+    def wants_end(self) -> bool:
+        """Once this is true, a copy that follows and has caught up completes. Any other copy saves
+        its position and returns."""
+        return self._ends is not None and self._ends()

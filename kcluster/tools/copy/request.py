@@ -1,0 +1,108 @@
+"""What the user asks of a copy: its two clusters, and its options."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from pathlib import Path
+
+from kcluster.basics import quantities
+from kcluster.client.connect import Target
+from kcluster.client.positions import position
+from kcluster.client.security import ClientSecurity
+from kcluster.errors import ArgumentError, InvalidInput
+from kcluster.registry.client import RegistryClient, local_registry
+from kcluster.tools.copy.task import Selection
+
+
+@dataclass(frozen=True, slots=True)
+class Side:
+    """The source or the target of a copy."""
+
+    name: str
+    """What messages call the cluster."""
+    brokers: Target
+    registry: RegistryClient | None = None
+    options: str = ""
+    """The options with which other commands reach this cluster, such as "-c prod". A hint always
+    has them, because the cluster of a command without them may be the source."""
+
+    @staticmethod
+    def of(
+        name: str, security: ClientSecurity | str | None = None, registry: str | None = None
+    ) -> Side:
+        """The cluster at "host:port,...", or the local one with this name. `registry` is a URL; the
+        registry of a local cluster is found without it."""
+        client = RegistryClient(registry) if registry else None
+        if ":" in name:
+            return Side(
+                name.split(",", maxsplit=1)[0], Target(name, None, security), client, f"-b {name}"
+            )
+        return Side(
+            name, Target(None, name, security), client or local_registry(name), f"-c {name}"
+        )
+
+    def hint(self, command: str) -> str:
+        """A command for this cluster, such as "topic ls"; "" if the options are not known."""
+        return f"kcluster {command} {self.options}" if self.options else ""
+
+
+@dataclass(frozen=True)
+class Request:
+    """The options of `kcluster copy`. The constructor raises UsageError for a wrong value."""
+
+    topics: Sequence[str] = ()
+    """If this is empty, all topics except internal ones are copied."""
+    _: KW_ONLY
+    last: int | None = None
+    since: str | None = None
+    """The time as it was given, such as 1h. Unlike `Selection.since_ms`, it is the same when a copy
+    goes on after an interruption."""
+    keys: Sequence[bytes] = ()
+    sample: float | None = None
+    """`Selection` describes `last`, `keys` and `sample`."""
+    mask: str | Path | None = None
+    strict: bool = False
+    """Whether each doubt about the masks refuses the copy, and not only a likely mistake."""
+    schemas: bool = True
+    """Whether schemas are copied. Masks use the registry of the source in any case."""
+    replicas: int | None = None
+    """The replication factor of new topics. With None, they get that of the source."""
+    config: Mapping[str, str] = field(default_factory=dict)
+    """The topics of the target get these settings in place of the values of the source."""
+    acls: bool = False
+    follow: bool = False
+    selection: Selection = field(init=False)
+
+    def __post_init__(self) -> None:
+        if self.strict and self.mask is None:
+            why = "it checks the rules of masks, and without rules all records are copied unmasked"
+            raise InvalidInput("--strict needs --mask", why, "--mask FILE --strict")
+        for name, count in (("last", self.last), ("replicas", self.replicas)):
+            if count is not None and count < 1:
+                raise ArgumentError(f"{name} must be at least 1, not {count}")
+        if self.sample is not None and not 0 < self.sample <= 1:
+            raise ArgumentError(f"sample must be above 0 and at most 1, not {self.sample}")
+        since_ms = None if self.since is None else _time_ms(self.since)
+        selection = Selection(self.last, since_ms, frozenset(self.keys), self.sample)
+        object.__setattr__(self, "selection", selection)
+
+    @property
+    def is_partial(self) -> bool:
+        return self.selection != Selection()
+
+    @property
+    def label(self) -> str:
+        """The options that select records, the same for all orders in which they can be given."""
+        chosen = self.selection
+        given = {"last": chosen.last, "since": self.since}
+        words = [f"--{name} {value}" for name, value in given.items() if value is not None]
+        words += [f"--key {key.decode(errors='backslashreplace')}" for key in sorted(chosen.keys)]
+        return " ".join(words + ([f"--sample {chosen.sample * 100:g}%"] if chosen.sample else []))
+
+
+def _time_ms(text: str) -> int:
+    if text.startswith("@"):
+        return position(text, "--since @2026-01-31T12:00").value
+    return max(0, int(time.time() * 1000) - quantities.milliseconds(text))

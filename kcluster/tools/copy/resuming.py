@@ -1,0 +1,88 @@
+"""Finds the place in the source at which a copy goes on, when the target has records beyond the
+last pair.
+
+Counting these records is not enough, because compaction or retention may have removed some of them
+from the source since. So the records of the source are skipped while the target has equal ones.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from kcluster.client_core.admin import Operation, Stopped
+from kcluster.tools.copy.checkpoints import Pairs
+from kcluster.tools.copy.reading import Reader, digest
+
+DELETE_IT = "delete the topic in the target, and copy it again"
+
+
+def written_by_others(offset: int) -> Stopped:
+    return Stopped(
+        f"another program has written to the target, at offset {offset}",
+        f"if these records are not needed, {DELETE_IT}",
+    )
+
+
+def unsaved_records(target: Reader, pairs: Pairs) -> Operation[Counter[int]]:
+    """The digests of what the target has beyond the last pair."""
+    digests: Counter[int] = Counter()
+    first, count = target.position, 0
+    while batch := (yield from target.batch()):
+        if batch.header.producer_id != pairs.producer_id:
+            raise written_by_others(batch.header.base_offset)
+        has_time = not batch.header.is_log_append_time
+        for part in batch.parts:
+            digests.update(digest(record, has_time=has_time) for record in part)
+            count += len(part)
+    if count + target.absent < target.end - first:  # The rest are markers and aborted records.
+        raise written_by_others(first + count)
+    return digests
+
+
+def resume(source: Reader, target: Reader, pairs: Pairs) -> Operation[None]:
+    """Add the pair for the end of the target. Both readers begin at the last pair."""
+    unsaved = yield from unsaved_records(target, pairs)
+    count, kept = target.end - pairs.target, unsaved.total()
+    if kept:
+        position = yield from _after_equal(source, unsaved, count - kept)
+    else:
+        position = yield from _after_count(source, count)
+    if unsaved.total() > source.absent or position - pairs.source < count:
+        raise Stopped(
+            f"the target's records from offset {pairs.target} on are not those of the source",
+            DELETE_IT,
+        )
+    if unsaved.total() == kept:
+        pairs.overtaken += max(source.trimmed - count, 0)
+    pairs.advance(position, target.end)
+
+
+def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Operation[int]:
+    """Skip the records that are in `unsaved`, and take them out of it. Up to `removed` others may
+    be between them, which the target has deleted."""
+    left, first_other = unsaved.total(), None
+    while part := (yield from source.records()):
+        for record in part:
+            if not unsaved[found := digest(record)]:
+                found = digest(record, has_time=False)
+            if unsaved[found]:
+                unsaved[found] -= 1
+                left, first_other = left - 1, None
+                if not left:
+                    return record.offset + 1
+                continue
+            first_other = record.offset if first_other is None else first_other
+            if (removed := removed - 1) < 0:
+                return first_other
+    return source.end if first_other is None else first_other
+
+
+def _after_count(source: Reader, count: int) -> Operation[int]:
+    """The target has deleted all these records, so they can only be counted. Offsets that the
+    source lacks count too, so that no record is skipped that was not copied."""
+    while part := (yield from source.records()):
+        for record in part:
+            if count <= source.absent:
+                return record.offset
+            count -= 1
+    return source.end

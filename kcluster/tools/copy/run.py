@@ -1,0 +1,467 @@
+"""A whole copy, without a terminal.
+
+    report = copy_topics(Side.of("prod:9092"), Side.of("dev"), Request(["orders"], last=10_000))
+
+The order is: schemas, topics without retention, records, comparison, offsets of groups, the real
+settings of the topics, ACLs. Each step can be repeated, so the same request goes on after an
+interruption.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import difflib
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final, Self
+
+from kcluster.basics import clock
+from kcluster.basics.model import TopicPartition, counted, first_names, printable
+from kcluster.client.admin import admin_for
+from kcluster.client_core.results import Topic
+from kcluster.errors import (
+    DENIALS,
+    ApiError,
+    ErrorCode,
+    InvalidInput,
+    NotFound,
+    UsageError,
+)
+from kcluster.tools.copy import acls as rights
+from kcluster.tools.copy import groups, transactions
+from kcluster.tools.copy.masks.masking import Doubt, Masks
+from kcluster.tools.copy.records import RecordCopy
+from kcluster.tools.copy.report import Plan, Problem, Report, Result, Watcher
+from kcluster.tools.copy.request import Request, Side
+from kcluster.tools.copy.resuming import DELETE_IT
+from kcluster.tools.copy.schema_follower import SchemaFollower
+from kcluster.tools.copy.schemas import SchemaCopy
+from kcluster.tools.copy.task import Finding, Progress, TopicTask
+from kcluster.tools.copy.topics import TopicPlan, Topics, final_options, is_internal
+from kcluster.wire.acl import Acl
+
+STEP_MS: Final = 200
+
+NAMED_MAX: Final = 8
+"""A note names at most so many groups."""
+
+SYNC_S: Final = 5.0
+"""How often a copy that follows looks for new topics, partitions, schemas and group offsets."""
+
+
+def copy_topics(
+    source: Side,
+    target: Side,
+    request: Request,
+    *,
+    dry_run: bool = False,
+    watcher: Watcher | None = None,
+) -> Report:
+    """Plan a copy, and carry it out unless `dry_run` is set or the plan has a refusal. Raises
+    UsageError when a cluster cannot be reached or refuses a request."""
+    watcher, result = watcher or Watcher(), None
+    with Copy(source, target, request) as copy:
+        watcher.planned(copy.plan)
+        if not (dry_run or copy.plan.refusals):
+            with watcher.writing():
+                result = copy.carry_out(watcher)
+    return Report(copy.plan, result)
+
+
+class Copy:
+    """The constructor only reads, and makes the `plan`. Both it and `carry_out` raise UsageError
+    when a cluster cannot be reached or refuses a request."""
+
+    def __init__(self, source: Side, target: Side, request: Request) -> None:
+        self._from, self._to, self._request = source, target, request
+        self.plan = Plan()
+        self._result = Result()
+        self._watcher = Watcher()
+        self._notified: set[Problem] = set()
+        self._refused_topics: dict[str, list[Problem]] = {}
+        """Why topics that have appeared in the source since the plan are not copied."""
+        self._held_back: set[tuple[TopicPartition, int]] = set()
+        """The open transactions of which a copy that follows has told."""
+        self._acls: list[Acl] = []
+        self._masks = None if request.mask is None else Masks(Path(request.mask), source.registry)
+        with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
+            self._source = stack.enter_context(admin_for(source.brokers))
+            self._target = stack.enter_context(admin_for(target.brokers))
+            self._topics = Topics(self._source, self._target, request)
+            self._make_plan()
+            self._stack = stack.pop_all()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    # --- the plan
+
+    def _make_plan(self) -> None:
+        plan, here = self.plan, self._source.topics(internal=True)
+        there = {each.name: each for each in self._target.topics()}
+        self._refuse_same_cluster(here, there)
+        plan.topics, plan.refusals = self._plan_topics(self._chosen(here), there, plan.notes)
+        if not plan.topics:
+            plan.notes.append(Problem("topics", "the source has none that this user may describe"))
+        self._schemas = self._plan_schemas()
+        if self._schemas is not None:
+            plan.schemas = self._schemas.lines()
+            plan.refusals += [Problem("schemas", text) for text in self._schemas.conflicts]
+        if self._masks is not None:
+            plan.masks = self._masks.lines()
+            names = [each.name for each in here], [each.name for each in plan.topics]
+            self._sort_doubts(self._masks.table_doubts(*names), plan.refusals, plan.notes)
+        if self._request.is_partial:
+            text = "not copied with a part of the records, so programs can read all of that part"
+            plan.notes.append(Problem("groups", text))
+        else:
+            self._plan_groups()
+            self._note_share_groups()
+        if self._request.acls:
+            self._plan_acls()
+
+    def _refuse_same_cluster(self, here: list[Topic], there: dict[str, Topic]) -> None:
+        # The id alone does not tell, because container images give all their clusters the same one.
+        one, other = self._source.cluster(), self._target.cluster()
+        shares_broker = not set(one.brokers).isdisjoint(other.brokers)
+        shares_topic = not {each.id for each in here}.isdisjoint(x.id for x in there.values())
+        if one.id == other.id and (shares_broker or shares_topic):
+            raise InvalidInput(
+                "the source and the target are the same cluster",
+                f"{self._from.name} and {self._to.name} both have the cluster id {one.id}",
+                "kcluster ls",
+            )
+
+    def _chosen(self, here: list[Topic]) -> list[Topic]:
+        names = list(dict.fromkeys(self._request.topics))
+        if not names:
+            if left := [each.name for each in here if is_internal(each) and each.name[0] != "_"]:
+                text = f"left out as internal, unless they are named: {', '.join(left)}"
+                self.plan.notes.append(Problem("topics", text))
+            return [each for each in here if not is_internal(each)]
+        known = {each.name: each for each in here}
+        for name in names:
+            if name not in known:
+                near = ", ".join(difflib.get_close_matches(name, known))
+                raise NotFound(
+                    printable(f"{self._from.name} has no topic {name} that this user may read"),
+                    f"similar names: {near}" if near else "",
+                    self._from.hint("topic ls"),
+                )
+            if known[name].is_internal or name == "_schemas":
+                why = "each cluster writes its own; groups and schemas are copied without it"
+                raise InvalidInput(f"topic {name} cannot be copied", why)
+        return [known[name] for name in names]
+
+    def _plan_topics(
+        self, topics: list[Topic], there: dict[str, Topic], warnings: list[Problem]
+    ) -> tuple[list[TopicPlan], list[Problem]]:
+        """The plans of these topics, and why some of them cannot be copied. Doubts about their
+        masks that do not refuse them are added to `warnings`."""
+        plans = [self._topics.plan(each, there.get(each.name)) for each in topics]
+        reasons = {each.name: each.refusal for each in plans if each.refusal}
+        refusals = [Problem(name, text) for name, text in reasons.items()]
+        with self._records([each for each in plans if not each.refusal]) as records:
+            foreign = records.foreign()
+            if self._masks is not None:
+                records.sample(self._masks.try_record)
+        for each in foreign:
+            if each.tp.topic not in reasons:
+                reasons[each.tp.topic] = each.text
+                refusals.append(self._problem(each))
+        if self._masks is not None:
+            names = [each.name for each in plans if not each.refusal]
+            self._sort_doubts(self._masks.doubts(names), refusals, warnings)
+            warnings += [Problem(name, text) for name in names if (text := self._masks.twins(name))]
+        return plans, refusals
+
+    def _sort_doubts(
+        self, doubts: Iterable[Doubt], refusals: list[Problem], warnings: list[Problem]
+    ) -> None:
+        for each in doubts:
+            refuses = each.is_mistake or self._request.strict
+            (refusals if refuses else warnings).append(Problem(each.topic, each.text, each.hint))
+
+    def _plan_schemas(self) -> SchemaCopy | None:
+        one, other = self._from.registry, self._to.registry
+        if not self._request.schemas:
+            self.plan.notes.append(Problem("schemas", "not copied, as --no-schemas says"))
+            return None
+        if one is not None and other is not None and one.url != other.url:
+            return SchemaCopy(one, other, self._request.topics or None)
+        if one is not None and other is None:
+            text = "not copied, since the target has no registry; --to-registry URL names one"
+            self.plan.notes.append(Problem("schemas", text))
+        elif one is None and other is not None:
+            text = "not copied, since the source has no registry; --from-registry URL names one"
+            self.plan.notes.append(Problem("schemas", text))
+        return None
+
+    def _plan_acls(self) -> None:
+        side = "source"
+        try:
+            self._acls = rights.read(self._source)
+            side = "target"
+            rights.read(self._target)
+            self.plan.acls = len(self._acls)
+        except ApiError as error:
+            why = {
+                ErrorCode.SECURITY_DISABLED: f"the {side} has no authorizer",
+                ErrorCode.CLUSTER_AUTHORIZATION_FAILED: f"the {side} hides them from this user",
+            }.get(error.code, f"the {side} does not show them: {error}")
+            self.plan.notes.append(Problem("ACLs", f"not copied, since {why}"))
+        self.plan.users_to_create = rights.missing_users(self._source, self._target, self._acls)
+
+    def _plan_groups(self) -> None:
+        plan = self.plan
+        found = self._read_groups(plan.notes.append)
+        plan.groups = [name for name, each in found.items() if each.offsets]
+        plan.notes += [Problem(f"group {name}", x.note) for name, x in found.items() if x.note]
+        names = [name for name, each in found.items() if any(each.metadata.values())]
+        if names and self._masks is not None:
+            text = f"the metadata of offsets is copied unmasked: {first_names(names, NAMED_MAX)}"
+            plan.notes.append(Problem("masks", text))
+
+    def _read_groups(self, note: Callable[[Problem], None]) -> dict[str, groups.Offsets]:
+        try:
+            return groups.read(self._source, {each.name for each in self.plan.topics})
+        except ApiError as error:
+            if error.code not in DENIALS:
+                raise
+            note(Problem("groups", f"not copied, since this user may not read them: {error}"))
+            return {}
+
+    def _note_share_groups(self) -> None:
+        if any(each.subject == "groups" for each in self.plan.notes):
+            return  # This user may not read groups.
+        if names := groups.share_groups(self._source, {each.name for each in self.plan.topics}):
+            text = (
+                f"not copied: {first_names(names, NAMED_MAX)}. In the target they begin at the end,"
+                " unless `kcluster group reset --share` gives them a start"
+            )
+            self.plan.notes.append(Problem("share groups", text))
+
+    def _records(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopy:
+        masks, request = self._masks, self._request
+        tasks = [
+            TopicTask(
+                each.name,
+                request.selection,
+                masks.for_topic(each.name) if masks else None,
+                f"{request.label} {masks.label(each.name) if masks else ''}".strip(),
+            )
+            for each in plans
+        ]
+        return RecordCopy(self._from.brokers, self._to.brokers, tasks, follows=follows)
+
+    # --- the copy
+
+    def carry_out(self, watcher: Watcher | None = None) -> Result:
+        """Write what the plan says. Raises UsageError if it has refusals."""
+        if self.plan.refusals:
+            raise self.plan.refusals[0].error(UsageError, "nothing was copied")
+        self._watcher = watcher or self._watcher
+        with _explained("the copy has stopped; the same command goes on with it"):
+            if self._schemas is not None:
+                self._schemas.carry_out()
+            for each in self.plan.topics:
+                self._topics.open(each)
+            if not self._request.follow or self._follow():
+                self._complete()
+        if self._masks is not None:
+            notes = self._masks.notes([each.name for each in self.plan.topics])
+            self._result.notes += [Problem(name, text) for name, text in notes]
+        return self._result
+
+    def _follow(self) -> bool:
+        """Copy until the watcher wants the end. Returns whether the copy had caught up by then."""
+        has_caught_up, due = False, 0.0
+        with SchemaFollower(self._schemas, SYNC_S) as schemas:
+            while not self._watcher.wants_end():
+                with self._records(self.plan.topics, follows=True) as records:
+                    for _ in self._steps(records):
+                        if records.is_caught_up and not has_caught_up:
+                            has_caught_up, due = True, 0.0
+                            self._write_acls()
+                        if self._watcher.wants_end():
+                            break
+                        if clock.monotonic() >= due:
+                            has_new_topics = self._sync_metadata(records, schemas)
+                            due = clock.monotonic() + SYNC_S
+                            if has_new_topics:
+                                break
+                        if records.is_caught_up:
+                            self._report_caught_up(records)
+                    records.finish()
+        return has_caught_up
+
+    def _report_caught_up(self, records: RecordCopy) -> None:
+        """Users stop their programs when they read that all records are copied."""
+        held_back = records.held_back
+        if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
+            self._held_back.update(new.items())
+            for each in transactions.findings(self._source, self._from, new, is_held_back=True):
+                self._notify(self._problem(each))
+        if not held_back:
+            copied = "those of the other partitions" if records.stopped else "all"
+            self._notify(Problem("records", f"{copied} are copied, and new ones follow"))
+
+    def _sync_metadata(self, records: RecordCopy, schemas: SchemaFollower) -> bool:
+        """Copy what is new apart from records. Returns whether the plan has got more topics."""
+        count = len(self.plan.topics)
+        if error := schemas.error:
+            self._notify(Problem("schemas", f"{error.what}: {error.why}"))
+        for each in self._schema_notes():
+            self._notify(each)
+        try:
+            self._add_new()
+            records.refresh()
+            self._write_groups(records)
+        except (ApiError, UsageError) as error:
+            self._watcher.note(Problem("follow", f"{error}; this is tried again"))
+        return len(self.plan.topics) > count
+
+    def _add_new(self) -> None:
+        """Give the target the partitions and topics that the source has got."""
+        planned = {each.name: each for each in self.plan.topics}
+        for topic in self._source.topics():
+            plan = planned.get(topic.name)
+            if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
+                self._topics.grow(plan, len(topic.partitions))
+                self._notify(Problem(plan.name, f"it has {counted(plan.partitions, 'partition')}"))
+            elif plan is None and not (self._request.topics or is_internal(topic)):
+                self._add_topic(topic)
+
+    def _add_topic(self, topic: Topic) -> None:
+        there = {each.name: each for each in self._target.topics()}
+        warnings: list[Problem] = []
+        [plan], refusals = self._plan_topics([topic], there, warnings)
+        self._refused_topics[topic.name] = refusals
+        for each in refusals:
+            self._notify(Problem(each.subject, f"this new topic is not copied: {each.text}"))
+        if not refusals:
+            unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
+            self._topics.open(plan)
+            self.plan.topics.append(plan)
+            texts = (f"this new topic is copied, too{unmasked}", *plan.notes)
+            for each in (*(Problem(plan.name, text) for text in texts), *warnings):
+                self._notify(each)
+
+    def _complete(self) -> None:
+        """Copy up to the present ends, and do everything that comes after the records."""
+        result, follows = self._result, self._request.follow
+        if follows:
+            self._add_new()
+        with self._records(self.plan.topics) as records:
+            for _ in self._steps(records):
+                if records.is_caught_up or (self._watcher.wants_end() and not follows):
+                    break
+            is_caught_up = records.is_caught_up
+            records.finish()
+            if not is_caught_up:
+                return
+            result.differences += self._write_schemas()
+            result.notes += self._schema_notes()
+            differences = records.compare(self._watcher.compared)
+            result.differences += map(
+                self._problem, (*records.stopped, *records.gaps, *differences)
+            )
+            self._report_transactions(records)
+            self._write_groups(records)
+        result.differences += [
+            Problem(f"group {each.name}", each.note) for each in result.groups if each.is_missing
+        ]
+        self._close_topics()
+        self._write_acls()
+        result.differences += [each for some in self._refused_topics.values() for each in some]
+        result.is_complete = True
+
+    def _report_transactions(self, records: RecordCopy) -> None:
+        held_back = records.held_back
+        others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
+        found = transactions.findings(self._source, self._from, held_back, is_held_back=True)
+        self._result.differences += map(self._problem, found)
+        found = transactions.findings(self._source, self._from, others, is_held_back=False)
+        self._result.notes += map(self._problem, found)
+
+    def _steps(self, records: RecordCopy) -> Iterator[None]:
+        result = self._result
+        before = result.records, result.bytes
+        while True:
+            now = records.step(STEP_MS)
+            result.records, result.bytes = before[0] + now.records, before[1] + now.bytes
+            self._watcher.copied(
+                Progress(result.records, result.bytes, now.offsets_done, now.offsets_total)
+            )
+            for each in (*records.stopped, *records.gaps):
+                self._notify(self._problem(each))
+            yield
+
+    def _write_schemas(self) -> list[Problem]:
+        """Copy the schemas that are newer than the plan. Returns why that has failed."""
+        try:
+            if self._schemas is not None:
+                self._schemas.carry_out()
+        except UsageError as error:
+            return [Problem("schemas", f"{error.what}: {error.why}")]
+        return []
+
+    def _schema_notes(self) -> list[Problem]:
+        notes = [] if self._schemas is None else self._schemas.later_notes()
+        return [Problem("schemas", text) for text in notes]
+
+    def _write_groups(self, records: RecordCopy) -> None:
+        if not self._request.is_partial:
+            now = self._read_groups(self._notify)
+            self._result.groups = groups.write(self._target, records.translate, now)
+
+    def _close_topics(self) -> None:
+        """A topic with differences stays without retention: the target may have the only copy of
+        its records."""
+        subjects = {each.subject for each in self._result.differences}
+        for plan in self.plan.topics:
+            if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):
+                notes, difference = self._topics.close(plan)
+                self._result.notes += [Problem(plan.name, each) for each in notes]
+                if difference:
+                    hint = "create the topic in the target with these settings, and copy it again"
+                    self._result.differences.append(Problem(plan.name, difference, hint))
+            elif words := final_options(plan):
+                text = "it differs, so the target keeps it without retention and compaction"
+                hint = self._to.hint(f"topic alter {plan.name} {shlex.join(words)}")
+                hint = hint and f"if its old records may be deleted: {hint}"
+                self._result.notes.append(Problem(plan.name, text, hint))
+
+    def _write_acls(self) -> None:
+        if self.plan.acls is not None:
+            acls, self._acls = self._acls, []
+            for text in rights.write(self._target, acls):
+                self._differs(Problem("ACLs", text))
+
+    def _problem(self, finding: Finding) -> Problem:
+        hint, command = finding.hint, self._to.hint(f"topic delete {finding.tp.topic}")
+        if command and hint.endswith(DELETE_IT):
+            hint = f"{hint}: {command}"
+        return Problem(str(finding.tp), finding.text, hint)
+
+    def _differs(self, problem: Problem) -> None:
+        if problem not in self._notified:
+            self._result.differences.append(problem)
+        self._notify(problem)
+
+    def _notify(self, problem: Problem) -> None:
+        if problem not in self._notified:
+            self._notified.add(problem)
+            self._watcher.note(problem)
+
+
+@contextlib.contextmanager
+def _explained(what: str) -> Iterator[None]:
+    try:
+        yield
+    except ApiError as error:
+        raise UsageError(what, printable(error.with_code)) from None

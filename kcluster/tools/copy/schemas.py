@@ -1,0 +1,473 @@
+"""Copies schemas from one registry to another, with their ids, versions and levels.
+
+A record names its schema by id, and a registry only takes a given id in the mode IMPORT. Each run
+compares both registries first, and writes only what the target lacks. So a run that was killed at
+any point can be repeated.
+
+What is left out stands in the plan. If a schema that the plan does not name cannot be read or is
+not stored, `carry_out` fails.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import graphlib
+import re
+import threading
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import msgspec
+
+from kcluster.basics.model import counted, first_names, printable
+from kcluster.errors import UsageError
+from kcluster.registry import retries
+from kcluster.registry.client import Entry, Refused, RegistryClient, RequestFailed, subject_path
+from kcluster.registry.errors import Code
+from kcluster.registry.formats.schema import InvalidSchema
+from kcluster.registry.records import Place
+
+_RECORD_NAME: Final = re.compile(r"(?!\d)[\w.]+(?<!\.proto)")
+"""The full name of a record type, which Confluent's RecordNameStrategy uses as the subject."""
+
+NAMED_MAX: Final = 8
+"""A note names at most so many subjects."""
+
+_Listing = dict[str, dict[int, Entry]]
+"""The answer to `GET /schemas`, by subject and version."""
+
+
+class _Ended(Exception):
+    """The caller of `catch_up` wants it to return."""
+
+
+class _Version(msgspec.Struct, frozen=True):
+    """What `Entry` lacks of the answer for a version."""
+
+    id: int
+    metadata: dict[str, Any] | None = None
+    rules: dict[str, Any] | None = msgspec.field(name="ruleSet", default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    versions: frozenset[int]
+    """The numbers of all versions, including the soft-deleted ones."""
+    live: frozenset[int]
+    level: str | None
+    """The subject's own level of compatibility, if it has one. It is empty if it is hidden."""
+
+
+class SchemaCopy:
+    """The constructor only reads. It, `carry_out` and `catch_up` raise UsageError, such as
+    `Refused` and `Unreachable`. A call waits for one of another thread to end."""
+
+    def __init__(
+        self, source: RegistryClient, target: RegistryClient, topics: Sequence[str] | None
+    ) -> None:
+        """Without `topics`, all subjects are copied."""
+        self._source, self._target, self._topics = source, target, topics
+        self._lock = threading.Lock()
+        self._is_ended: Callable[[], bool] = lambda: False
+        self._entries: dict[Place, Entry] = {}
+        self._notes: dict[str, None] = {}
+        self._done: dict[str, _Subject] = {}
+        """The subjects as the source had them when they were last copied."""
+        self._names: list[str] = []
+        """All subjects of the source's default context."""
+        self._unread: list[str] = []
+        """The notes of the last comparison that tell of schemas which the source did not give."""
+        self._compare(is_full=True)
+        self._note_other_subjects()
+        self._planned = frozenset(self._notes)
+
+    def lines(self) -> list[str]:
+        """What the plan says about schemas."""
+        if not self._wanted:
+            return [*map(printable, self._notes)]
+        count = sum(len(each.versions) for each in self._wanted.values())
+        line = f"{counted(count, 'version')} of {counted(len(self._wanted), 'subject')}"
+        if there := count - len(self._missing):
+            line += f", of which the target already has {there:,}"
+        return [f"Schemas: {line}.", *map(printable, self._notes)]
+
+    def later_notes(self) -> list[str]:
+        """All notes that have come up since the plan. This call waits for no other thread."""
+        return [printable(text) for text in list(self._notes) if text not in self._planned]
+
+    def carry_out(self) -> None:
+        """Compare all subjects on both sides, and write what the target lacks at this moment.
+        Raises UsageError for conflicts, before it writes anything."""
+        with self._lock:
+            self._is_ended = lambda: False
+            self._compare(is_full=True)
+            self._write()
+
+    def catch_up(self, is_ended: Callable[[], bool] = lambda: False) -> None:
+        """Copy the subjects that have got versions in the source. Changed levels and deletions may
+        wait for `carry_out`. Once `is_ended` is true, this returns after the subject at hand, and
+        without waiting for a retry; the next call does the rest."""
+        with self._lock, retries.ended_by(is_ended), contextlib.suppress(_Ended):
+            self._is_ended = is_ended
+            try:
+                self._compare(is_full=False)
+                self._write()
+            except RequestFailed as failure:
+                if not (failure.is_temporary and is_ended()):
+                    raise
+
+    def _check_end(self) -> None:
+        if self._is_ended():
+            raise _Ended
+
+    # --- reading the source
+
+    def _chosen(self) -> list[str]:
+        try:
+            names, _ = self._source.pages(list[str], "/subjects?deleted=true")
+        except Refused as refusal:
+            if refusal.status != 403:
+                raise
+            self._note_unread(f"No schema is copied, since {refusal.what}: {refusal.why}")
+            return []
+        if any(name.startswith(":.") for name in names):
+            self._note("Subjects outside the default context are left out.")
+        self._names = names = [name for name in names if not name.startswith(":.")]
+        if self._topics is None:
+            if not names:
+                self._note("The registry of the source has no subject that this user may read.")
+            return list(names)
+        chosen, without = [], []
+        for topic in self._topics:
+            own = [
+                name
+                for name in names
+                if name.startswith(f"{topic}-") and _RECORD_NAME.fullmatch(name, len(topic) + 1)
+            ]
+            chosen += own
+            if set(own) <= {f"{topic}-key"}:
+                without.append(topic)
+        if without and (records := list(filter(_RECORD_NAME.fullmatch, names))):
+            self._note(
+                f"The values of {', '.join(without)} have no subject with the name of the topic, so"
+                " all subjects that are named after record types are copied."
+            )
+            return chosen + records
+        if without:
+            self._note(f"The source has no subject for the values of {', '.join(without)}.")
+        return chosen
+
+    def _note_other_subjects(self) -> None:
+        """A subject with another name than `TOPIC-key` or `TOPIC-value` can serve any topic."""
+        rest = [name for name in self._names if name not in self._wanted and self._topics]
+        if others := sorted(name for name in rest if not name.endswith(("-key", "-value"))):
+            self._note(
+                f"These subjects are left out, since their names do not show that the topics use"
+                f" them: {first_names(others, NAMED_MAX)}. A copy that names no topics has them."
+            )
+
+    def _changed(self, *, is_full: bool) -> dict[str, _Subject]:
+        """The chosen subjects and those to which they refer. Unless `is_full`, it leaves out those
+        whose versions are copied already."""
+        subjects: dict[str, _Subject] = {}
+        names, seen = self._chosen(), set()
+        listing, is_whole = self._listing(self._source) if names else ({}, False)
+        while names:
+            if (name := names.pop()) in seen:
+                continue
+            self._check_end()
+            seen.add(name)
+            listed = listing.get(name, {})
+            if is_full or not self._is_copied(name, listed if is_whole else {}):
+                subjects[name] = self._read(name, listed)
+            for number in (subjects.get(name) or self._done[name]).versions:
+                names += [each.subject for each in self._entries[name, number].references or ()]
+        if empty := {name for name, each in subjects.items() if not each.versions}:
+            # A subject may just have been deleted for good. Or a proxy answers 404 for a `/` in it.
+            for name in sorted(empty.intersection(self._chosen())):
+                self._note_unread(f"{name} is left out, since the source shows no version of it.")
+        for name in self._done.keys() - seen if not self._unread else ():
+            self._note(f"The source no longer shows {name}. The target keeps it.")
+        return {name: each for name, each in subjects.items() if each.versions}
+
+    def _is_copied(self, name: str, listed: dict[int, Entry]) -> bool:
+        """Whether the source has no other versions of a subject than those that were copied. This
+        takes one request, unless `listed` has exactly those versions."""
+        if name not in self._done:
+            return False
+        ids = {number: self._entries[name, number].id for number in self._done[name].versions}
+        if any(ids.get(number) != each.id for number, each in listed.items()):
+            return False
+        return listed.keys() == ids.keys() or self._numbers(self._source, name) == ids.keys()
+
+    def _read(self, name: str, listed: dict[int, Entry]) -> _Subject:
+        """Read a subject of the source, and put its versions into `_entries`."""
+        subject, done = self._subject(self._source, name, listed), self._done.pop(name, None)
+        for number in sorted(done.versions - subject.versions) if done else ():
+            self._note(f"The source no longer has version {number} of {name}. The target keeps it.")
+        for number in subject.versions:
+            self._check_end()
+            # A subject that was deleted for good uses its numbers again, with other ids.
+            known, now = self._entries.get((name, number)), listed.get(number)
+            if known is None or now is None or known.id != now.id:
+                self._entries[name, number] = self._entry(name, number)
+        return subject
+
+    def _listing(self, registry: RegistryClient) -> tuple[_Listing, bool]:
+        """What a registry lists of its versions, and whether the list is known to be whole."""
+        try:
+            entries, is_whole = registry.pages(list[Entry], "/schemas?deleted=true")
+        except RequestFailed as failure:
+            if isinstance(failure, Refused) and failure.status == 429:
+                raise  # Requests for each subject would make that worse.
+            return {}, False  # Some registries lack this route, or fail on a long list.
+        listing: _Listing = {}
+        for each in entries:
+            listing.setdefault(each.subject or "", {})[each.version or 0] = each
+        return listing, is_whole
+
+    def _entry(self, subject: str, number: int) -> Entry:
+        path = f"{subject_path(subject)}/versions/{number}?deleted=true"
+        answer = self._source.request("GET", path)
+        try:
+            entry, rest = msgspec.convert(answer, Entry), msgspec.convert(answer, _Version)
+        except msgspec.ValidationError as error:
+            what = f"{self._source.url} does not answer like a schema registry"
+            raise UsageError(what, printable(str(error))) from None
+        if any((rest.metadata or {}).values()) or any((rest.rules or {}).values()):
+            self._note(f"The metadata and the rules of {subject} are left out.")
+        return msgspec.structs.replace(entry, subject=subject, version=number)
+
+    def _subject(self, registry: RegistryClient, name: str, listed: Iterable[int] = ()) -> _Subject:
+        """`listed` has numbers of versions that the subject is known to have."""
+        versions = self._numbers(registry, name)
+        is_cut = bool(versions) and not versions.issuperset(listed)
+        if is_cut:  # Confluent's registry has the setting `subject.version.search.default.limit`.
+            versions = self._numbers(registry, name, is_paged=True)
+        live = versions and self._numbers(registry, name, deleted=False, is_paged=is_cut)
+        # A version can be added between the two requests.
+        return _Subject(versions | live, live, self._setting(registry, "config", name))
+
+    def _numbers(
+        self, registry: RegistryClient, name: str, *, deleted: bool = True, is_paged: bool = False
+    ) -> frozenset[int]:
+        path = f"{subject_path(name)}/versions?deleted={str(deleted).lower()}"
+        numbers = registry.find(list[int], "GET", path) or []
+        return frozenset(registry.pages(list[int], path)[0] if numbers and is_paged else numbers)
+
+    def _setting(self, registry: RegistryClient, route: str, subject: str | None) -> str | None:
+        """The own level ("config") or mode ("mode") of a subject, or that of the registry. It
+        is empty if this user may not read it."""
+        try:
+            found = registry.find(dict[str, Any], "GET", _path(route, subject)) or {}
+        except Refused as refusal:
+            if refusal.status != 403:
+                raise
+            self._note(f"{registry.url} does not let this user read some settings in /{route}.")
+            return ""
+        return found.get("mode" if route == "mode" else "compatibilityLevel")
+
+    def _note(self, text: str) -> None:
+        self._notes[text] = None
+
+    def _note_unread(self, text: str) -> None:
+        self._note(text)
+        self._unread.append(text)
+
+    # --- comparing
+
+    def _compare(self, *, is_full: bool) -> None:
+        target = self._target
+        self._unread = []
+        self._wanted = wanted = self._changed(is_full=is_full)
+        self._there = self._listing(target)[0] if wanted else {}
+        self._found: dict[str, _Subject] = {}
+        self._modes: dict[str, str | None] = {}
+        for name in wanted:
+            self._check_end()
+            self._found[name] = self._subject(target, name, self._there.get(name, ()))
+            self._modes[name] = self._setting(target, "mode", name)
+        self._ordered = self._references_first()
+        self._missing = [each for each in self._ordered if self._is_missing(each)]
+        self._levels = self._levels_to_set() if wanted else {}
+        for name, mode in self._modes.items():
+            if mode == "IMPORT":
+                self._note(f"The target has {name} in the mode IMPORT. The copy ends that mode.")
+        self.conflicts = [printable(text) for text in dict.fromkeys(self._conflicts())]
+        """Why the target cannot take the schemas with their ids. Then nothing is written."""
+
+    def _is_missing(self, place: Place) -> bool:
+        """A version that only the target has soft-deleted is missing, too."""
+        name, number = place
+        found = self._found[name]
+        return number not in (found.live if number in self._wanted[name].live else found.versions)
+
+    def _levels_to_set(self) -> dict[str, str]:
+        """The level of the whole target also concerns other subjects, so it stays as it is."""
+        ours, theirs = (self._setting(x, "config", None) for x in (self._source, self._target))
+        levels = {}
+        for name, each in self._wanted.items():
+            level, there = each.level, self._found[name].level
+            if level is None:
+                level, there = ours, there or theirs
+            if level and level != there:
+                levels[name] = level
+        return levels
+
+    def _references_first(self) -> list[Place]:
+        places = [(name, number) for name, each in self._wanted.items() for number in each.versions]
+        needs = {
+            place: [(each.subject, each.version) for each in self._entries[place].references or ()]
+            for place in sorted(places)
+        }
+        try:
+            return [
+                each for each in graphlib.TopologicalSorter(needs).static_order() if each in needs
+            ]
+        except graphlib.CycleError as error:
+            subject, _ = error.args[1][0]
+            raise UsageError(printable(f"the references of {subject} form a circle")) from None
+
+    def _conflicts(self) -> list[str]:
+        target, found = self._target, []
+        if not self._ordered:
+            return []
+        shared_mode = self._setting(target, "mode", None)
+        for name in {name for name, _ in self._missing} | set(self._levels):
+            if (mode := self._modes[name] or shared_mode or "").startswith("READONLY"):
+                found.append(f"The target has {name} in the mode {mode}.")
+        ids = {each.id for each in self._entries.values()}
+        listed = [each for versions in self._there.values() for each in versions.values()]
+        other_ids = {_content(each): each.id for each in listed if each.id not in ids}
+        for name, number in self._ordered:
+            self._check_end()
+            ours, where = self._entries[name, number], f"version {number} of {name}"
+            there = self._there.get(name, {}).get(number)
+            is_listed = there is not None and there.id == ours.id
+            theirs = there if is_listed else target.find(Entry, "GET", f"/schemas/ids/{ours.id}")
+            if theirs and not self._is_same(ours, theirs):
+                found.append(
+                    f"The id {ours.id} of {where} belongs to another schema in the target."
+                )
+                continue
+            if number in self._found[name].versions:
+                id = (there or target.version(name, number, deleted=True)).id
+            else:  # Some registries refuse a second id for a schema (schema-registry#1748).
+                id = ours.id if theirs else other_ids.get(_content(ours), ours.id)
+            if id != ours.id:
+                found.append(f"The source has the id {ours.id} for {where}, the target has {id}.")
+            for each in ours.references or ():
+                if (each.subject, each.version) not in self._entries:
+                    found.append(
+                        f"The source lacks version {each.version} of {each.subject}, to which"
+                        f" {where} refers."
+                    )
+        return found
+
+    def _is_same(self, ours: Entry, theirs: Entry) -> bool:
+        if _content(ours) == _content(theirs):
+            return True
+        if (ours.type, set(ours.references or ())) != (theirs.type, set(theirs.references or ())):
+            return False
+        try:  # Each registry formats the text in its own way.
+            one, other = self._source.parsed(ours)[0], self._target.parsed(theirs)[0]
+        except InvalidSchema:
+            return False
+        return one.text == other.text or one.normalized() == other.normalized()
+
+    # --- writing
+
+    def _write(self) -> None:
+        if self.conflicts:
+            why = "\n".join(self.conflicts[:20])
+            raise UsageError("the schemas cannot be copied with their ids", why)
+        self._import_missing()
+        # A version cannot be deleted while a live one refers to it.
+        for subject, number in reversed(self._ordered):
+            if number in self._found[subject].live and number not in self._wanted[subject].live:
+                self._check_end()
+                self._delete(subject, number)
+        for subject, level in self._levels.items():
+            self._check_end()
+            self._target.request("PUT", _path("config", subject), {"compatibility": level})
+        self._done |= self._wanted
+        if unplanned := [text for text in self._unread if text not in self._planned]:
+            why = "\n".join(map(printable, unplanned[:20]))
+            raise UsageError("not all schemas could be copied", why)
+
+    def _import_missing(self) -> None:
+        importing = {subject for subject, _ in self._missing}
+        with contextlib.ExitStack() as modes:
+            for subject, mode in self._modes.items():
+                if mode == "IMPORT" or subject in importing:
+                    self._check_end()
+                    modes.callback(self._end_import, subject, mode)
+                if subject in importing:
+                    self._begin_import(subject)
+            for place in self._missing:
+                self._check_end()
+                self._import(self._entries[place])
+        # A registry may answer with the id of a schema that it has, and add no version.
+        for subject in importing:
+            self._check_end()
+            self._found[subject] = self._subject(
+                self._target, subject, self._wanted[subject].versions
+            )
+        for subject, number in filter(self._is_missing, self._missing):
+            what = printable(f"version {number} of {subject} cannot be copied")
+            raise UsageError(what, "the target has accepted it, but does not list this version")
+
+    def _delete(self, subject: str, number: int) -> None:
+        path = f"{subject_path(subject)}/versions/{number}"
+        try:
+            # The first attempt of a request that was repeated may have deleted it.
+            _unless(self._target, "DELETE", path, None, Code.VERSION_SOFT_DELETED)
+        except Refused as refusal:
+            if refusal.code != Code.STILL_REFERENCED:
+                raise
+            self._note(
+                f"Version {number} of {subject} is not deleted in the target, since a schema there"
+                " refers to it."
+            )
+
+    def _begin_import(self, subject: str) -> None:
+        # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
+        path = f"{_path('mode', subject)}?force=true"
+        _unless(self._target, "PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405)
+
+    def _end_import(self, subject: str, earlier: str | None) -> None:
+        """A subject that was in the mode IMPORT before was left so by a copy that was killed."""
+        path = _path("mode", subject)
+        if not earlier or earlier == "IMPORT":
+            _unless(self._target, "DELETE", path, None, 404, 405)
+        else:
+            self._target.request("PUT", path, {"mode": earlier})
+
+    def _import(self, entry: Entry) -> None:
+        assert entry.subject is not None
+        what = printable(f"version {entry.version} of {entry.subject} cannot be copied")
+        path = f"{subject_path(entry.subject)}/versions"
+        try:
+            id = self._target.ask(_Version, "POST", path, entry).id
+        except Refused as refusal:
+            raise UsageError(what, f"{refusal.what}: {refusal.why}", refusal.hint) from None
+        if id != entry.id:
+            raise UsageError(what, f"the target has given it the id {id} instead of {entry.id}")
+
+
+def _path(route: str, subject: str | None) -> str:
+    return f"/{route}" if subject is None else subject_path(subject, route)
+
+
+def _content(entry: Entry) -> Entry:
+    return Entry(entry.schema, entry.type, entry.references or None)
+
+
+def _unless(registry: RegistryClient, method: str, path: str, body: object, *harmless: int) -> None:
+    """Send a request, and ignore a refusal with one of these codes or HTTP statuses."""
+    try:
+        registry.request(method, path, body)
+    except Refused as refusal:
+        if refusal.code not in harmless and refusal.status not in harmless:
+            raise

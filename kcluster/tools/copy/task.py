@@ -1,0 +1,54 @@
+"""What the plan of a copy asks for, and what the copy of the records reports."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from kcluster.basics.model import TopicPartition
+from kcluster.wire.records import Record
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Which records of a topic are copied. Without any value, all committed ones."""
+
+    last: int | None = None
+    """Only this many of the newest records are copied, counted over all partitions of the topic."""
+    since_ms: int | None = None
+    """Only records with this timestamp or a later one are copied."""
+    keys: frozenset[bytes] = frozenset()
+    sample: float | None = None
+    """The share of the keys, between 0 and 1. Each topic and each run chooses the same keys."""
+
+
+@dataclass(frozen=True, slots=True)
+class TopicTask:
+    """A topic that exists on both sides."""
+
+    name: str
+    selection: Selection = Selection()
+    change: Callable[[Record], Record] | None = None
+    """Masks a record, the same way each time. Raises UsageError, which names the offset."""
+    label: str = ""
+    """The label names the options that select and change records, as the user gave them. A copy
+    goes on after an interruption only with the same label."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    records: int
+    bytes: int
+    """`records` and `bytes` count what the target has acknowledged in this run."""
+    offsets_done: int
+    offsets_total: int
+    """These two fields count offsets of the source, including those of earlier runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A difference between both sides, or a reason why a partition was not copied to its end."""
+
+    tp: TopicPartition
+    text: str
+    hint: str = ""

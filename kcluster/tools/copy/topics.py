@@ -1,0 +1,375 @@
+"""Plans, creates and alters the topics of the target.
+
+Planning changes nothing: requests with `validate_only` show which defaults the target has, and
+which settings it refuses.
+"""
+
+from __future__ import annotations
+
+import functools
+import time
+from collections.abc import Callable, Container, Mapping
+from typing import Final, TypeVar
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition, counted, time_text
+from kcluster.client.admin import Admin
+from kcluster.client_core import operations as ops
+from kcluster.client_core.admin import Operation, Pause
+from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
+from kcluster.errors import RETRIABLE, ApiError, ErrorCode
+from kcluster.tools.copy import settings
+from kcluster.tools.copy.request import Request
+from kcluster.tools.copy.settings import MIN_ISR, POLICY, RETENTION, Values
+
+PROBE: Final = "kcluster-copy-defaults"
+"""The name of a topic that is never created. Validating it shows the defaults of the target."""
+
+UNKNOWN: Final = "its default"
+"""This stands for a default that the target does not tell."""
+
+SHOWN_MS: Final = 10_000
+"""How long the target has to show a setting that it has accepted."""
+
+V = TypeVar("V")
+
+
+class TopicPlan(msgspec.Struct):
+    name: str
+    id: str
+    """The id that the topic has in the source."""
+    partitions: int
+    replicas: int
+    """The replication factor that the topic has in the target."""
+    partitions_before: int
+    """How many the topic has in the target before the copy; 0 if it has to be created."""
+    offsets: int = 0
+    """How many the source has. They are more than the records where a log has gaps or markers."""
+    settings_during: Values = {}
+    settings: Values = {}
+    """What the topic gets when the copy is complete."""
+    settings_reset: list[str] = []
+    """These settings get the target's defaults again when the copy is complete."""
+    settings_unprotected: Values = {}
+    """The target refuses these settings, without which its cleanup may delete records that the
+    source keeps. So the topic gets no retention and no compaction."""
+    notes: list[str] = []
+    refusal: str = ""
+    """Why the topic cannot be copied."""
+
+
+def is_internal(topic: Topic) -> bool:
+    """The topics that MirrorMaker 2 leaves out (DefaultTopicFilter), and that of a registry."""
+    name = topic.name
+    is_marked = name.startswith("__") or name.endswith((".internal", "-internal"))
+    return topic.is_internal or is_marked or name == "_schemas"
+
+
+def final_options(plan: TopicPlan) -> list[str]:
+    """The options of `kcluster topic alter` that give a topic the settings that come last."""
+    late = [f"{name}={value}" for name, value in plan.settings.items() if name in settings.OPEN]
+    words = [("-X", x) for x in late] + [("--delete-config", x) for x in plan.settings_reset]
+    return [word for pair in words for word in pair]
+
+
+class Topics:
+    def __init__(self, source: Admin, target: Admin, request: Request) -> None:
+        self._source, self._target, self._request = source, target, request
+        self._brokers = len(target.ids())
+
+    def plan(self, topic: Topic, there: Topic | None) -> TopicPlan:
+        """What a topic of the source needs. `there` is the topic with its name in the target."""
+        count, before = len(topic.partitions), len(there.partitions) if there else 0
+        plan = TopicPlan(
+            topic.name, topic.id, count, there.replication_factor if there else 0, before
+        )
+        if before > count:
+            plan.refusal = (
+                f"it has {counted(before, 'partition')} in the target and {count:,} in the source,"
+                " so programs would write a key to another partition than its copied records"
+            )
+        elif 0 < before < count:
+            plan.notes.append(f"the target gets {count:,} partitions in place of {before:,}")
+        try:
+            defaults = self._defaults if there else self._plan_replicas(plan, topic)
+        except ApiError as error:
+            _raise_if_temporary(error)
+            plan.refusal = f"the target does not create it: {_reason(error)}"
+            return plan
+        self._plan_records(plan, self._plan_settings(plan, defaults))
+        return plan
+
+    def _plan_replicas(self, plan: TopicPlan, topic: Topic) -> Values:
+        """Choose the replicas of a new topic. Returns the defaults of its settings."""
+        wanted = self._request.replicas or topic.replication_factor
+        plan.replicas = min(wanted, self._brokers)
+        if plan.replicas < wanted:
+            replicas, brokers = counted(plan.replicas, "replica"), counted(self._brokers, "broker")
+            plan.notes.append(f"{replicas} in place of {wanted}, since the target has {brokers}")
+        elif plan.replicas == 1 < self._brokers and not self._request.replicas:
+            more = min(3, self._brokers)
+            plan.notes.append(f"only 1 replica, as in the source; --replicas {more} gives more")
+        try:
+            return self._validate_new(plan, {}).configs or {}
+        except ApiError as error:
+            if error.code not in (ErrorCode.POLICY_VIOLATION, ErrorCode.INVALID_REPLICATION_FACTOR):
+                raise
+            refused, plan.replicas = counted(plan.replicas, "replica"), -1
+            result = self._validate_new(plan, {})
+            plan.replicas = result.replication_factor
+            plan.notes.append(f"the target refuses {refused}, and chooses: {_reason(error)}")
+            return result.configs or {}
+
+    @functools.cached_property
+    def _defaults(self) -> Values:
+        """The defaults of the target's topics; none if it does not tell them."""
+        try:
+            return self._validate_new(TopicPlan(PROBE, "", 1, -1, 0), {}).configs or {}
+        except ApiError as error:
+            _raise_if_temporary(error)
+            return {}
+
+    def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
+        """Choose the settings. Returns the values that are in effect after the copy."""
+        given, source = dict(self._request.config), _configs(self._source, plan.name)
+        there = _configs(self._target, plan.name) if plan.partitions_before else None
+        present = defaults | {each.name: each.value or "" for each in there or ()}
+        own = {each.name for each in there or () if each.source == "topic"}
+        # A value that the topic has in the target hides the default, unless it is ours.
+        hidden = {name for name in own if present[name] != settings.OPEN.get(name)}
+        last = settings.final(source or (), defaults | dict.fromkeys(hidden, ""), given)
+        least = settings.number(present | last, MIN_ISR)
+        if least > plan.replicas > 0:
+            last[MIN_ISR] = str(plan.replicas)
+            replicas = counted(plan.replicas, "replica")
+            plan.notes.append(f"{MIN_ISR} is lowered from {least}, since the topic has {replicas}")
+        first = settings.during(last, present, given)
+        if source is None and plan.partitions_before:
+            first = {name: value for name, value in first.items() if name not in settings.OPEN}
+            plan.notes.append("this user may not read its settings, so the target keeps its own")
+        elif source is None:
+            plan.notes.append(
+                "this user may not read its settings, so the target keeps all records, and has its"
+                " defaults otherwise; -X KEY=VALUE gives settings"
+            )
+        first = {name: value for name, value in first.items() if value != present.get(name)}
+        plan.settings_during = self._accepted(plan, first)
+        plan.settings = self._accepted(plan, last)
+        refused = {name: value for name, value in last.items() if name not in plan.settings}
+        if limited := [x for x in RETENTION if x in first and x not in plan.settings_during]:
+            # The target cannot keep all records, so from the start it cleans up as the source does.
+            plan.settings_during.pop(POLICY, None)
+            cleanup = {x: plan.settings[x] for x in (POLICY, *RETENTION) if x in plan.settings}
+            plan.settings_during = cleanup | plan.settings_during
+            refused |= {name: first[name] for name in limited if source is None}
+        during = present | plan.settings_during
+        if source is not None:
+            opened = (own | plan.settings_during.keys()) & settings.OPEN.keys()
+            stay = {name for name, value in last.items() if value == during.get(name)}
+            plan.settings_reset = sorted(opened - stay - plan.settings.keys())
+        reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
+        after = during | reset | plan.settings
+        known = {name: value for name, value in after.items() if value != UNKNOWN}
+        if names := [name for name in settings.unprotected(refused, known) if name in refused]:
+            plan.settings_unprotected = {name: refused[name] for name in names}
+            plan.notes.append(_unprotected(plan.settings_unprotected, "refuses"))
+            after |= {name: during[name] for name in (POLICY, *RETENTION) if name in during}
+        plan.notes += [
+            f"{name} changes from {present[name]} to {after[name]} in the target"
+            for name in sorted(own)
+            if present[name] != after[name]
+        ]
+        plan.notes = list(dict.fromkeys(plan.notes))
+        return after
+
+    def _accepted(self, plan: TopicPlan, values: Values) -> Values:
+        """Return the settings that the target allows. The plan gets a note about the others."""
+        validate = self._validate_change if plan.partitions_before else self._validate_new
+        # Kafka counts the partitions of a validation towards its quota, too (KIP-599).
+        small = msgspec.structs.replace(plan, partitions=1)
+        refused = _refused(values, lambda some: validate(small, some))
+        for name, error in refused.items():
+            text = f"the target refuses {name}={values[name]}"
+            if name in self._request.config and self._request.config[name] == values[name]:
+                plan.refusal = f"{text}, which -X gives: {_reason(error)}"
+            else:
+                plan.notes.append(f"{text}, so it is left out: {_reason(error)}")
+        return {name: value for name, value in sorted(values.items()) if name not in refused}
+
+    def _plan_records(self, plan: TopicPlan, values: Values) -> None:
+        """Count the offsets, and warn of retention that deletes records after the copy."""
+        partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
+        ends = self._source.offsets(partitions)
+
+        def since(at: int) -> int:
+            found = self._source.offsets(partitions, at).items()
+            return sum(max(0, ends[tp].offset - x.offset) for tp, x in found if x.offset >= 0)
+
+        chosen, age_ms = self._request.selection, settings.retention_ms(values)
+        plan.offsets = since(ops.EARLIEST)
+        if age_ms < 0 or not plan.offsets:
+            return
+        try:
+            selected = plan.offsets if chosen.since_ms is None else since(max(0, chosen.since_ms))
+            selected = min(selected, chosen.last or selected)
+            old = selected - since(max(0, int(time.time() * 1000) - age_ms))
+        except ApiError as error:
+            if error.code is not ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT:
+                raise
+            plan.notes.append("its message format is that of Kafka before 0.11, and is not copied")
+            return
+        retention, keep = f"the retention of {time_text(age_ms)}", "-X retention.ms=-1 keeps them"
+        if old > 0:
+            plan.notes.append(
+                f"up to {counted(old, 'record')} will be deleted right after the copy, as older"
+                f" than {retention}; {keep}"
+            )
+        elif self._request.is_partial:
+            plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
+
+    def _validate_new(self, plan: TopicPlan, values: Values) -> CreatedTopic:
+        topic = NewTopic(plan.name, plan.partitions, plan.replicas, values)
+        return self._target.do(ops.create_topics([topic], validate_only=True))[0]
+
+    def _validate_change(self, plan: TopicPlan, values: Values) -> None:
+        self._target.do(ops.alter_configs(plan.name, values, validate_only=True))
+
+    # --- writing
+
+    def open(self, plan: TopicPlan) -> None:
+        """Give the target a topic that takes and keeps all records."""
+        if not plan.partitions_before:
+            self._target.create_topic(
+                plan.name, plan.partitions, plan.replicas, plan.settings_during
+            )
+        elif plan.settings_during:
+            self._target.alter_configs(plan.name, plan.settings_during)
+        if 0 < plan.partitions_before < plan.partitions:
+            self._target.add_partitions(plan.name, plan.partitions)
+        self._target.do(_wait_for_leaders(plan))
+
+    def grow(self, plan: TopicPlan, count: int) -> None:
+        """Give a topic the partitions that it has got in the source."""
+        if len(self._target.topics([plan.name])[0].partitions) < count:
+            self._target.add_partitions(plan.name, count)
+        plan.partitions = count
+        self._target.do(_wait_for_leaders(plan))
+
+    def close(self, plan: TopicPlan) -> tuple[list[str], str]:
+        """Give a topic its final settings, and retention only when it has all that protects its
+        records. Returns a sentence for each setting that is refused, and why the topic has not got
+        its cleanup, if it has not."""
+
+        def alter(some: Mapping[str, str | None]) -> None:
+            changes = {name: value for name, value in some.items() if value is not None}
+            self._target.alter_configs(plan.name, changes, sorted(some.keys() - changes.keys()))
+
+        values: dict[str, str | None] = {**dict.fromkeys(plan.settings_reset), **plan.settings}
+        policy = {name: values.pop(name) for name in [POLICY] if name in values}
+        retention = {name: values.pop(name) for name in RETENTION if name in values}
+        refused = _refused(values, alter)
+        lacking = plan.settings_unprotected or self._lacking(plan, [*values], refused)
+        if not lacking:
+            if "," in plan.settings.get(POLICY, ""):
+                # Confluent Cloud changes from delete to both policies only by way of compact.
+                _refused({POLICY: "compact"}, alter)
+            refused |= _refused(policy, alter)
+            lacking = self._lacking(plan, [*policy], refused)
+        if not lacking:
+            refused |= _refused(retention, alter)
+            lacking = self._lacking(plan, [*retention], refused)
+        values |= policy | retention
+        notes = [
+            f"the target refuses {name}={values[name] or UNKNOWN}: {_reason(error)}"
+            for name, error in refused.items()
+        ]
+        return notes, _unprotected(lacking, "has not taken") if lacking else ""
+
+    def _lacking(self, plan: TopicPlan, names: list[str], refused: Container[str]) -> Values:
+        """Those of these final settings that protect records and are not in effect. A service may
+        also accept a setting and ignore it, so the settings are read again."""
+        final = dict(plan.settings)
+        if POLICY in plan.settings_reset and POLICY in self._defaults:
+            final[POLICY] = self._defaults[POLICY]
+        wanted = {name: final[name] for name in names if name in final}
+        lacking = {x: wanted[x] for x in wanted if x in settings.CLEANUP_DEFAULTS and x in refused}
+
+        def shown() -> Operation[None]:
+            nonlocal lacking
+            while True:
+                actual = {
+                    each.name: each.value or "" for each in (yield from ops.configs(plan.name))
+                }
+                names = settings.unprotected(final, actual)
+                lacking = {name: wanted[name] for name in names if name in wanted}
+                if all(name in refused for name in lacking):
+                    return
+                yield Pause(why=f"the target does not show the new settings of {plan.name} yet")
+
+        if not wanted.keys().isdisjoint(settings.CLEANUP_DEFAULTS):
+            try:
+                self._target.do(shown(), SHOWN_MS)
+            except ApiError as error:
+                if not lacking:
+                    _raise_if_temporary(error)
+        return lacking
+
+
+def _unprotected(values: Values, verb: str) -> str:
+    listed = " ".join(f"{name}={value}" for name, value in values.items())
+    return (
+        f"the target {verb} {listed}, and may lose records without that; the copy switches on no"
+        " retention there"
+    )
+
+
+def _raise_if_temporary(error: ApiError) -> None:
+    """An error that has lasted until the request's timeout does not say what the target allows."""
+    if error.code in RETRIABLE:
+        raise error
+
+
+def _refused(
+    values: Mapping[str, V], attempt: Callable[[dict[str, V]], object]
+) -> dict[str, ApiError]:
+    """Try settings together, and if that fails, one by one. Returns why each one is refused.
+
+    Each is tried with those that were accepted, since some values limit others."""
+    try:
+        if values:
+            attempt(dict(values))
+    except ApiError as error:
+        _raise_if_temporary(error)
+    else:
+        return {}
+    accepted: dict[str, V] = {}
+    refused = {}
+    for name, value in values.items():
+        try:
+            attempt({**accepted, name: value})
+            accepted[name] = value
+        except ApiError as error:
+            _raise_if_temporary(error)
+            refused[name] = error
+    return refused
+
+
+def _wait_for_leaders(plan: TopicPlan) -> Operation[None]:
+    """Wait until the target names a leader for each partition of the topic."""
+    partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
+    while (yield from ops.led(partitions)) != partitions:
+        yield Pause(why=f"not all partitions of {plan.name} have a leader in the target")
+
+
+def _configs(admin: Admin, topic: str) -> list[Config] | None:
+    """The settings of a topic; None if this user may not read them."""
+    try:
+        return admin.configs(topic)
+    except ApiError as error:
+        _raise_if_temporary(error)
+        return None
+
+
+def _reason(error: ApiError) -> str:
+    return str(error).rstrip(".")

@@ -1,0 +1,43 @@
+"""Names the open transactions of the source at which the copy of a partition ends."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from kcluster.basics.command_hints import quoted
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import Admin
+from kcluster.client_core.transaction_operations import open_transactions
+from kcluster.errors import ApiError
+from kcluster.tools.copy.request import Side
+from kcluster.tools.copy.task import Finding
+
+NAMES_MS: Final = 5_000
+"""How long the source has to tell whose transactions these are."""
+
+
+def findings(
+    admin: Admin, side: Side, first_offsets: Mapping[TopicPartition, int], *, is_held_back: bool
+) -> Iterator[Finding]:
+    """A finding for the transaction at each of these offsets. `is_held_back` says that committed
+    records are behind them."""
+    known = {}
+    with contextlib.suppress(ApiError):  # The user may lack the ACLs, or Kafka the requests.
+        for each in admin.do(open_transactions(first_offsets), NAMES_MS) if first_offsets else ():
+            known[TopicPartition(each.topic, each.partition), each.first_offset] = each
+    for tp, offset in first_offsets.items():
+        name, argument = "a transaction", str(tp)
+        if found := known.get((tp, offset)):
+            name = f"a transaction of producer {found.producer_id}"
+            if found.transaction:
+                argument = found.transaction.transactional_id
+                name = f"the transaction of {argument}"
+        text = f"the copy ends before offset {offset}, where {name} is still open"
+        hint = "the same command copies the rest when the transaction has ended"
+        if is_held_back:
+            text += "; committed records behind it are not copied"
+            command = side.hint(f"transaction describe {quoted(argument)}")
+            hint += f"; {command} says how to end it" if command else ""
+        yield Finding(tp, text, hint)

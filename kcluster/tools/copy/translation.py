@@ -1,0 +1,57 @@
+"""Translates an offset of the source: to the target's offset of the first copied record at or after
+it.
+
+Between two pairs that are equally far apart on both sides, that is a subtraction. Elsewhere the
+records since the earlier pair are counted in the source. The count is too low if the source has
+removed some since they were copied, so the record is then looked up in the target, from there on.
+"""
+
+from __future__ import annotations
+
+from kcluster.client_core.admin import Operation
+from kcluster.tools.copy.checkpoints import PAIRS_MAX
+from kcluster.tools.copy.partition import PartitionCopy
+from kcluster.tools.copy.reading import Reader, digest
+from kcluster.wire.records import Record
+
+
+def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
+    """The target's offset for one of the source; None if the copy has not reached it."""
+    pairs = copy.pairs
+    if pairs is None or offset > pairs.source:
+        return None
+    offset = max(offset, pairs.sources[0])
+    if offset == pairs.source:
+        return pairs.target
+    source, target, source_end, target_end = pairs.around(offset)
+    if source_end - source == target_end - target:
+        return target + offset - source
+    # A copy that follows translates the offsets of its groups again and again.
+    earlier = [pair for pair in copy.translated.items() if pair[0] <= offset]
+    source, target = max([(source, target), *earlier])
+    if offset == source or target == target_end:
+        return target
+    # Several records, because the target may have removed the first ones.
+    wanted = list(map(digest, (yield from copy.read_source(offset, source_end).records())))
+    if not wanted:
+        return target_end
+    before = copy.read_source(source, offset)
+    while batch := (yield from before.batch()):
+        target += batch.header.record_count if batch.is_whole else sum(map(len, batch.parts))
+    if before.absent:
+        found = yield from _first_of(set(wanted), copy.read_target(target, target_end))
+        if found is None or digest(found) != wanted[0]:
+            return target if found is None else found.offset
+        target = found.offset
+    copy.translated[offset] = target
+    if len(copy.translated) > PAIRS_MAX:
+        del copy.translated[next(iter(copy.translated))]
+    return target
+
+
+def _first_of(digests: set[int], reader: Reader) -> Operation[Record | None]:
+    while part := (yield from reader.records()):
+        for record in part:
+            if digest(record) in digests:
+                return record
+    return None

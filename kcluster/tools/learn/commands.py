@@ -1,0 +1,222 @@
+"""Runs the commands of a lesson in the background, and passes on what they print.
+
+    produce learn-first hello             a command of kcluster, without that word
+    seq 300 | produce learn-first         the same with 300 lines as its input
+    consume learn-first &                 the next command starts at once
+    kill -9 consume learn-first           ends the newest running command that begins like this;
+                                          -INT does the same as Ctrl-C
+    hold learn-queue                      the worker of `hold.py`
+
+They look like lines for a shell, but no shell runs them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import IO, Final
+
+from kcluster.basics import interpreter
+from kcluster.basics.command_hints import typed
+from kcluster.tools.chaos.load.published import loads_of
+from kcluster.tools.learn.conditions import Ended, Printed, begins
+
+RUNNING_MAX: Final = 12
+"""So many commands may run at the same time."""
+
+NEWS_MAX: Final = 20_000
+WAIT_S: Final = 0.01
+
+LINE_MAX: Final = 1_000
+"""Longer lines are cut."""
+
+SIGNALS: Final = {"9": signal.SIGKILL, "INT": signal.SIGINT}
+KILL: Final = re.compile(r"kill -(9|INT) (.+)")
+
+HOLD: Final = "hold"
+
+END_S: Final = 3.0
+"""How long interrupted commands have to end. Members of a group leave it in this time."""
+
+
+class Commands:
+    def __init__(self, cluster: str) -> None:
+        self._cluster = cluster
+        self._environment = {**interpreter.environment(), "KCLUSTER_CLUSTER": cluster}
+        self._news: deque[Printed | Ended] = deque()
+        self._lock = threading.Lock()
+        self._running: dict[subprocess.Popen[str], str] = {}
+        """In the order of their starts."""
+        self._threads: list[threading.Thread] = []
+        self._preparing: threading.Thread | None = None
+        self._is_closed = False
+
+    @property
+    def running(self) -> list[str]:
+        with self._lock:
+            return list(self._running.values())
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether any command runs, or waits for one."""
+        return any(thread.is_alive() for thread in self._threads)
+
+    @property
+    def is_ready(self) -> bool:
+        """False while the commands of `prepare` run."""
+        return self._preparing is None or not self._preparing.is_alive()
+
+    def prepare(self, commands: Sequence[str], after: Commands | None = None) -> None:
+        """Run these commands before all others. First, end those of the lesson before."""
+
+        def act() -> None:
+            if after is not None:
+                after.close()
+            self._run_in_order(commands)
+
+        self._preparing = self._start(act)
+
+    def run(self, commands: Sequence[str]) -> bool:
+        """Run them one after the other. An error ends them. False when too many run already, or the
+        lesson is not ready."""
+        self._threads = [each for each in self._threads if each.is_alive()]
+        if self._is_closed or not self.is_ready or len(self._threads) >= RUNNING_MAX:
+            return False
+        self._start(lambda: self._run_in_order(commands))
+        return True
+
+    def _start(self, act: Callable[[], None]) -> threading.Thread:
+        thread = threading.Thread(target=act, name="lesson", daemon=True)
+        self._threads.append(thread)
+        thread.start()
+        return thread
+
+    def news(self) -> list[Printed | Ended]:
+        """What the commands have printed, and which have ended, since the last call."""
+        return [self._news.popleft() for _ in range(len(self._news))]
+
+    def _add(self, news: Printed | Ended) -> None:
+        """A command that prints faster than `news` is called has to wait."""
+        while len(self._news) >= NEWS_MAX and not self._is_closed:
+            time.sleep(WAIT_S)
+        self._news.append(news)
+
+    def shown(self, command: str) -> str:
+        """The command as it can be typed in another terminal."""
+        found = KILL.fullmatch(command)
+        if found is None:
+            numbers, bar, rest = command.rpartition(" | ")
+            if begins(rest, HOLD):
+                return shlex.join([sys.executable, "-m", *self._module(rest)])
+            return f"{numbers}{bar}{typed(f'kcluster {rest}')}"
+        process = self._newest(found[2])
+        return f"kill -{found[1]} {process.pid if process is not None else 'PID'}"
+
+    def _module(self, command: str) -> list[str]:
+        """The module that carries out this command, and its arguments."""
+        words = shlex.split(command)
+        if words[0] == HOLD:
+            return ["kcluster.tools.learn.hold", *words[1:], self._cluster]
+        return ["kcluster.cli.main", *words]
+
+    def _newest(self, words: str) -> subprocess.Popen[str] | None:
+        """The command that was started last of those that begin with these words."""
+        with self._lock:
+            found = [
+                process
+                for process, command in self._running.items()
+                if begins(command, words) and process.poll() is None
+            ]
+        return found[-1] if found else None
+
+    def close(self, wait_s: float = END_S) -> None:
+        """End all commands as Ctrl-C does. Those that run after `wait_s` are killed."""
+        self._is_closed = True
+        with self._lock:
+            for process in self._running:
+                process.send_signal(signal.SIGINT)
+        deadline = time.monotonic() + wait_s
+        for thread in self._threads:
+            thread.join(max(0.0, deadline - time.monotonic()))
+        self.kill()
+        for thread in self._threads:
+            thread.join(END_S)
+
+    def kill(self) -> None:
+        """Kill all commands without waiting for them, and start no more."""
+        self._is_closed = True
+        with self._lock:
+            for process in self._running:
+                process.kill()
+
+    def _run_in_order(self, commands: Sequence[str]) -> None:
+        for command in commands:
+            if command.endswith(" &"):
+                self._start(functools.partial(self._run_in_order, [command.removesuffix(" &")]))
+                continue
+            ended = self._run(command)
+            self._add(ended)
+            if ended.exit_code or self._is_closed:
+                return
+
+    def _run(self, command: str) -> Ended:
+        if found := KILL.fullmatch(command):
+            process = self._newest(found[2])
+            if process is None:
+                problem = (
+                    f"{found[2]!r} is not running; the step that starts it has to be done again"
+                )
+                self._add(Printed(command, problem, is_note=True))
+                return Ended(command, 1)
+            process.send_signal(SIGNALS[found[1]])
+            return Ended(command, 0)
+        numbers, _, rest = command.rpartition(" | ")
+        source: subprocess.Popen[bytes] | None = None
+        with contextlib.ExitStack() as stack:
+            lines: IO[bytes] | int = subprocess.DEVNULL
+            if numbers:
+                source = stack.enter_context(
+                    subprocess.Popen(shlex.split(numbers), stdout=subprocess.PIPE)
+                )
+                assert source.stdout is not None
+                lines = source.stdout
+            with self._lock:
+                if self._is_closed:
+                    return Ended(command, -1)
+                process = subprocess.Popen(
+                    interpreter.command(*self._module(rest)),
+                    env=self._environment, stdin=lines, stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE, text=True, errors="replace",
+                    # Ctrl-C in the terminal must not reach it.
+                    start_new_session=True,
+                )  # fmt: skip
+                self._running[process] = command
+            if source is not None and source.stdout is not None:
+                source.stdout.close()
+            assert process.stdout is not None
+            assert process.stderr is not None
+            notes = threading.Thread(
+                target=self._forward_lines, args=(command, process.stderr, True), daemon=True
+            )
+            notes.start()
+            self._forward_lines(command, process.stdout, False)
+            notes.join()
+            code = process.wait()
+        with self._lock:
+            del self._running[process]
+        verdicts = (load.verdict for load in loads_of(self._cluster) if load.pid == process.pid)
+        return Ended(command, code, next((verdict.lost for verdict in verdicts if verdict), None))
+
+    def _forward_lines(self, command: str, stream: IO[str], is_note: bool) -> None:
+        while line := stream.readline(LINE_MAX):
+            if line.strip():
+                self._add(Printed(command, line.rstrip("\n"), is_note))

@@ -1,0 +1,420 @@
+"""What a step of a lesson waits for. `docs/lessons.md` lists the fields of each kind.
+
+    { event = "IsrShrunk", topic = "learn-isr" }      something that happened
+    { topic = "learn-first", new_records = 1 }        a state of a topic
+    { group = "learn-slow", lag_at_least = 1000 }     a state of a consumer group
+    { brokers_down = 2 }                              a state of the cluster
+    { ran = "consume learn-first" }                   a command that the lesson's key x has run
+    { did = "page", about = "Groups" }                something that was done in the TUI
+
+A state counts only when it was different at some time since the lesson asked for it. With
+`also_before = true`, it counts at once.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, get_args
+
+import msgspec
+
+from kcluster.basics.model import NO_LEADER
+from kcluster.client_core.results import Group
+from kcluster.core import traces
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.wire.events import ClusterEvent
+
+RawCondition = dict[str, str | int | bool]
+"""A condition as it stands in the file."""
+
+AT_LEAST: Final = "_at_least"
+
+EVENT_FIELDS: Final = ("topic", "partition", "broker", "type")
+"""The fields that every event may have."""
+
+SUPERVISOR_EVENTS: Final = {
+    "Started": (), "Ready": (), "Died": (), "Signalled": ("signal",), "Asked": (),
+    "Paused": ("for_ms",), "Resumed": (), "PowerLost": (),
+}  # fmt: skip
+"""Events of processes, which have no trace class, with their further fields."""
+
+EVENTS: Final[Mapping[str, tuple[str, ...]]] = {
+    **{each.__name__: each.__struct_fields__ for each in get_args(traces.AnyTrace)},
+    **SUPERVISOR_EVENTS,
+}
+"""The events that a condition may name, with their fields."""
+
+
+# --- what conditions look at ----------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The last known state of the cluster."""
+
+    snapshot: ClusterSnapshot | None = None
+    groups: Mapping[str, Group] | None = None
+    """The consumer groups by name; None while nobody has asked for them."""
+
+    def partitions(self, topic: str, partition: int = -1) -> list[PartitionStatus]:
+        """The partitions of a topic, or one of them."""
+        return [
+            each
+            for each in (self.snapshot.partitions if self.snapshot is not None else [])
+            if each.topic == topic and partition in (-1, each.partition)
+        ]
+
+
+@dataclass(frozen=True, slots=True)
+class Printed:
+    """A line that a command of the lesson has printed."""
+
+    command: str
+    line: str
+    is_note: bool = False
+    """Whether it stood on standard error."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """A command of the lesson has ended."""
+
+    command: str
+    exit_code: int
+    lost: int | None = None
+    """The number of lost records, if the command was a load that has reached its verdict."""
+
+
+@dataclass(frozen=True, slots=True)
+class Did:
+    """The learner has pressed a key in the TUI."""
+
+    action: str
+    """What the key means, such as kill; `page` for the letter of a page in the bar."""
+    page: str
+    """The name of the page on which it was pressed."""
+    about: str
+    """What it was about, such as a broker, or the page that it opened."""
+
+
+Happening = ClusterEvent | Printed | Ended | Did
+Figures = dict[str, str | int | bool | list[int]]
+
+
+def begins(command: str, words: str) -> bool:
+    """Whether a command begins with these words, after what gives it its input."""
+    return f"{command.rpartition(' | ')[2]} ".startswith(f"{words} ")
+
+
+# --- the kinds of conditions ----------------------------------------------------------------
+
+
+class EventHappens(msgspec.Struct, frozen=True):
+    event: str
+    wanted: dict[str, str | int | bool]
+
+    def find(self, happening: Happening) -> Figures | None:
+        """The figures of what happened; None when it is something else."""
+        if not isinstance(happening, ClusterEvent) or happening.event != self.event:
+            return None
+        found: Figures = {
+            **happening.fields,
+            "topic": happening.topic,
+            "partition": happening.partition,
+            "broker": happening.broker,
+            "type": happening.type,
+        }
+        if not all(_fits(found, name, value) for name, value in self.wanted.items()):
+            return None
+        return {f"{self.event}.{name}": value for name, value in found.items()}
+
+
+def _fits(found: Figures, name: str, wanted: str | int | bool) -> bool:
+    if name.endswith(AT_LEAST):
+        value = found.get(name.removesuffix(AT_LEAST))
+        return isinstance(value, int) and isinstance(wanted, int) and value >= wanted
+    return found.get(name) == wanted
+
+
+class CommandRuns(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    ran: str
+    """The first words of the command."""
+    says: str = ""
+    """What the command has to print, such as "holds offset {held}"; the word in braces stands for
+    any word, which texts can then show."""
+    lost_as: str = ""
+    """The command is a load that has to reach its verdict. Texts can show the number of its lost
+    records under this name. Without this and `says`, the command has to end without an error."""
+
+    def check(self) -> None:
+        """Raises ValueError when `says` cannot be searched for."""
+        try:
+            re.compile(_pattern(self.says))
+        except re.error:
+            raise ValueError(
+                f"{self.says!r}: a name in braces begins with a letter, and stands there once"
+            ) from None
+
+    def find(self, happening: Happening) -> Figures | None:
+        if not isinstance(happening, Printed | Ended) or not begins(happening.command, self.ran):
+            return None
+        if isinstance(happening, Printed):
+            found = self.says and re.search(_pattern(self.says), happening.line)
+            return dict(found.groupdict()) if found else None
+        if self.lost_as:
+            return None if happening.lost is None else {self.lost_as: happening.lost}
+        return None if self.says or happening.exit_code else {}
+
+
+def _pattern(says: str) -> str:
+    """A regular expression for a text in which names in braces stand for words."""
+    parts = re.split(r"\{(\w+)\}", says)
+    return "".join(
+        f"(?P<{part}>\\S+)" if place % 2 else re.escape(part) for place, part in enumerate(parts)
+    )
+
+
+class KeyPressed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    did: str
+    page: str = ""
+    about: str = ""
+    """Without one of these two, any page or subject counts."""
+
+    def find(self, happening: Happening) -> Figures | None:
+        is_it = (
+            isinstance(happening, Did)
+            and happening.action == self.did
+            and self.page in ("", happening.page)
+            and self.about in ("", happening.about)
+        )
+        return {} if is_it else None
+
+
+class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    topic: str
+    partition: int = -1
+    """Only this partition counts; by default all of the topic."""
+    new_records: int = 0
+    """At least so many records were written since the lesson asked."""
+    records_at_most: int | None = None
+    """The topic has no more records than this."""
+    partitions: int = 0
+    in_sync: int = 0
+    """Each partition has exactly so many in-sync replicas."""
+    has_leader: bool | None = None
+    unconfirmed: int = 0
+    """At least so many records are above the high watermark."""
+    open_transaction: bool | None = None
+    also_before: bool = False
+
+    def holds(self, now: State, before: State) -> bool:
+        found = now.partitions(self.topic, self.partition)
+        if not found:
+            return False
+        if self.new_records:
+            known = sum(log_end(each) for each in before.partitions(self.topic, self.partition))
+            if sum(log_end(each) for each in found) - known < self.new_records:
+                return False
+        if self.records_at_most is not None and sum(map(_records, found)) > self.records_at_most:
+            return False
+        if self.partitions and len(found) != self.partitions:
+            return False
+        if self.in_sync and any(len(each.isr) != self.in_sync for each in found):
+            return False
+        if self.has_leader is not None and any(
+            (each.leader != NO_LEADER) != self.has_leader for each in found
+        ):
+            return False
+        if self.open_transaction is not None and self.open_transaction != any(
+            each.last_stable_offset is not None and each.last_stable_offset < high_watermark(each)
+            for each in found
+        ):
+            return False
+        above = sum(log_end(each) - high_watermark(each) for each in found)
+        return not self.unconfirmed or above >= self.unconfirmed
+
+    def figures(self, now: State, before: State) -> Figures:
+        """With `new_records`: how many there are, and in which partitions."""
+        if not self.new_records:
+            return {}
+        known = {each.partition: log_end(each) for each in before.partitions(self.topic)}
+        new = {
+            f"{each.topic}-{each.partition}": log_end(each) - known.get(each.partition, 0)
+            for each in now.partitions(self.topic)
+        }
+        return {
+            "written": sum(new.values()),
+            "written_to": ", ".join(name for name, records in new.items() if records),
+        }
+
+
+def log_end(partition: PartitionStatus) -> int:
+    """The log end offset of the leader."""
+    return partition.leader_replica.log_end or 0
+
+
+def _records(partition: PartitionStatus) -> int:
+    return log_end(partition) - (partition.leader_replica.log_start or 0)
+
+
+def high_watermark(partition: PartitionStatus) -> int:
+    """The high watermark that the leader knows."""
+    return partition.leader_replica.high_watermark or 0
+
+
+class GroupIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    group: str
+    members: int | None = None
+    idle: int | None = None
+    """So many members have no partition."""
+    lag_at_least: int | None = None
+    lag_at_most: int | None = None
+    also_before: bool = False
+
+    def holds(self, now: State, before: State) -> bool:
+        group = (now.groups or {}).get(self.group)
+        if group is None:
+            return False
+        lag = lag_of(group)
+        if (self.lag_at_least, self.lag_at_most) != (None, None) and not _has_committed(group):
+            return False
+        return (
+            self.members in (None, len(group.members))
+            and self.idle in (None, idle_members(group))
+            and (self.lag_at_least is None or lag >= self.lag_at_least)
+            and (self.lag_at_most is None or lag <= self.lag_at_most)
+        )
+
+
+def _has_committed(group: Group) -> bool:
+    """Whether the group has a lag at all."""
+    return any(each.committed is not None for each in group.partitions)
+
+
+def lag_of(group: Group) -> int:
+    return sum(each.lag or 0 for each in group.partitions)
+
+
+def idle_members(group: Group) -> int:
+    return sum(not member.partitions for member in group.members)
+
+
+class BrokersAre(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    brokers_down: int
+    """So many brokers do not run, or are paused."""
+    also_before: bool = False
+
+    def holds(self, now: State, before: State) -> bool:
+        if now.snapshot is None:
+            return False
+        return self.brokers_down == sum(each.state != "running" for each in now.snapshot.brokers)
+
+
+HappeningCondition = EventHappens | CommandRuns | KeyPressed
+StateCondition = TopicIs | GroupIs | BrokersAre
+Condition = HappeningCondition | StateCondition
+
+KINDS: Final[Mapping[str, type[Condition]]] = {
+    "event": EventHappens, "ran": CommandRuns, "did": KeyPressed, "group": GroupIs,
+    "topic": TopicIs, "brokers_down": BrokersAre,
+}  # fmt: skip
+"""By the field that a condition of this kind has. The first one that a condition has counts."""
+
+
+def parse(raw: RawCondition) -> Condition:
+    """Raises ValueError or msgspec.ValidationError for a condition with a mistake."""
+    kind = next((name for name in KINDS if name in raw), "")
+    if not kind:
+        raise ValueError(f"a condition has one of the fields {', '.join(KINDS)}")
+    if kind != "event":
+        condition = msgspec.convert(raw, KINDS[kind])
+        if isinstance(condition, CommandRuns):
+            condition.check()
+        return condition
+    name = raw["event"]
+    if not isinstance(name, str) or name not in EVENTS:
+        raise ValueError(f"there is no event {name!r}; there are {', '.join(sorted(EVENTS))}")
+    wanted = {field: value for field, value in raw.items() if field != "event"}
+    allowed = list(dict.fromkeys((*EVENT_FIELDS, *EVENTS[name])))
+    for each in wanted:
+        if each.removesuffix(AT_LEAST) not in allowed:
+            raise ValueError(f"{name} has no field {each!r}; it has {', '.join(allowed)}")
+    return EventHappens(name, wanted)
+
+
+# --- waiting --------------------------------------------------------------------------------
+
+
+@dataclass(slots=True)
+class Waiting:
+    """Waits for the conditions of one step, which have to come true one after the other."""
+
+    conditions: Sequence[Condition]
+    before: State
+    """The state when the lesson asked."""
+    asked_ns: int
+    """By CLOCK_MONOTONIC. Events that are older do not count."""
+    reached: int = 0
+    """The number of conditions that have come true."""
+    figures: Figures = field(default_factory=dict)
+    _was_false: set[int] = field(default_factory=set)
+    _began_ns: int = 0
+    """The time of the first event of this step."""
+
+    def __post_init__(self) -> None:
+        self._note_false(self.before)
+
+    @property
+    def is_over(self) -> bool:
+        return self.reached == len(self.conditions)
+
+    def state(self, now: State) -> None:
+        """The cluster has this state now."""
+        self._note_false(now)
+        self.advance(now)
+
+    def advance(self, now: State) -> None:
+        """Pass the conditions on the state that come next and hold."""
+        while not self.is_over:
+            condition = self.conditions[self.reached]
+            if not isinstance(condition, StateCondition):
+                return
+            has_changed = condition.also_before or self.reached in self._was_false
+            if not has_changed or not condition.holds(now, self.before):
+                return
+            if isinstance(condition, TopicIs):
+                self.figures.update(condition.figures(now, self.before))
+            self.reached += 1
+
+    def _note_false(self, now: State) -> None:
+        for place, condition in enumerate(self.conditions):
+            if not isinstance(condition, StateCondition):
+                continue
+            known = now.groups if isinstance(condition, GroupIs) else now.snapshot
+            if known is not None and not condition.holds(now, self.before):
+                self._was_false.add(place)
+
+    def happened(self, happening: Happening) -> None:
+        if isinstance(happening, ClusterEvent) and happening.monotonic_ns < self.asked_ns:
+            return
+        # When the cause is repeated before its effect was seen, the newest one counts.
+        for place in (self.reached, self.reached - 1):
+            if not 0 <= place < len(self.conditions):
+                continue
+            condition = self.conditions[place]
+            if isinstance(condition, StateCondition):
+                continue
+            found = condition.find(happening)
+            if found is None:
+                continue
+            self.figures.update(found)
+            if isinstance(happening, ClusterEvent):
+                if place == 0:
+                    self._began_ns = happening.monotonic_ns
+                if self._began_ns:
+                    passed_ms = (happening.monotonic_ns - self._began_ns) / 1e6
+                    self.figures[f"{happening.event}.ms"] = max(0, round(passed_ms))
+            self.reached = max(self.reached, place + 1)
+            return

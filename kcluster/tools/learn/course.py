@@ -1,0 +1,271 @@
+"""The state machine of the course: which lesson is open, and what of it was noticed.
+
+    open a lesson --> guess --> steps, each until its conditions were met --> explanation
+
+It takes what happens in the cluster and in the TUI, and returns what that completed. It has no
+clock, file or thread. `now_ns` is always the time by CLOCK_MONOTONIC.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from kcluster.client_core.results import Group
+from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.tools.learn.conditions import Did, Ended, Figures, Happening, Printed, State, Waiting
+from kcluster.tools.learn.figures import fill_in, fill_in_command
+from kcluster.tools.learn.lesson import CheckedLesson, Lesson, Step
+from kcluster.tools.learn.progress import Progress
+from kcluster.wire.events import ClusterEvent
+
+SLOW_NS: Final = 20_000_000_000
+"""A step that is not done so long after its commands were started needs advice. A group needs about
+10 s to notice that a member was killed."""
+
+LINES_MAX: Final = 20_000
+"""So many different lines of each command are remembered. Later ones do not count."""
+
+
+@dataclass(frozen=True, slots=True)
+class Noticed:
+    """A step is done."""
+
+    step: int
+    """Its number, from 1."""
+    text: str
+    """What has happened, with the figures of this cluster."""
+
+
+@dataclass(slots=True)
+class OpenLesson:
+    """A lesson that the learner has opened. Its places are 0 for the guess, one for each step from
+    1 on, and a last one for the explanation."""
+
+    read: CheckedLesson
+    place: int = 0
+    chosen: int = 0
+    """The number of the choice that the learner has guessed, from 1; 0 for none yet."""
+    noticed: dict[int, str] = field(default_factory=dict)
+    """What has happened in each step that is done, by its number."""
+    figures: Figures = field(default_factory=dict)
+    output: dict[str, Counter[str]] = field(default_factory=dict)
+    """By command: how often it has printed each line."""
+    waiting: Waiting | None = None
+    started: list[str] = field(default_factory=list)
+    """The commands of this step that were started. They are not started again until the step is
+    done, or one of them has failed."""
+    started_ns: int = 0
+    step_of: dict[str, int] = field(default_factory=dict)
+    """By command: the number of the step that has started it last."""
+
+    @property
+    def lesson(self) -> Lesson:
+        return self.read.lesson
+
+    @property
+    def name(self) -> str:
+        return self.read.name
+
+    @property
+    def end(self) -> int:
+        """The place of the explanation."""
+        return len(self.lesson.steps) + 1
+
+    @property
+    def step(self) -> Step | None:
+        """The step at this place; None at the guess and at the explanation."""
+        return self.lesson.steps[self.place - 1] if 0 < self.place < self.end else None
+
+    @property
+    def is_complete(self) -> bool:
+        return len(self.noticed) == len(self.lesson.steps)
+
+    def skipped(self) -> str:
+        """Says why the lesson does not count as done; "" when it does."""
+        steps = [str(place) for place in range(1, self.end) if place not in self.noticed]
+        if not steps:
+            return ""
+        noun = "steps" if len(steps) > 1 else "step"
+        return f"The lesson does not count as done: you skipped {noun} {', '.join(steps)}."
+
+    def verdict(self) -> str:
+        """The question with its answer, and what the learner has guessed."""
+        guess = self.lesson.guess
+        answer = guess.choices[guess.right - 1]
+        if self.chosen == guess.right:
+            return f"{guess.question}\nYou guessed right: {answer}"
+        guessed = f"You guessed: {guess.choices[self.chosen - 1]}\n" if self.chosen else ""
+        return f"{guess.question}\n{guessed}The answer is: {answer}"
+
+
+class Course:
+    def __init__(self, lessons: Sequence[CheckedLesson], progress: Progress) -> None:
+        self.lessons = lessons
+        self.progress = progress
+        self.open: OpenLesson | None = None
+        self.state = State()
+
+    def next_lesson(self) -> str:
+        """The lesson with which the learner may go on: the last one if it is not done, or else the
+        first one after it that is not."""
+        names = [each.name for each in self.lessons]
+        at = names.index(self.progress.last) if self.progress.last in names else 0
+        return next(
+            (name for name in names[at:] + names[:at] if name not in self.progress.done), names[at]
+        )
+
+    # --- what the learner does ------------------------------------------------------------
+
+    def begin(self, name: str) -> list[str]:
+        """Open a lesson from its beginning. Returns the commands that make the cluster ready for
+        it: all brokers run, no fault is active, and its topics are new."""
+        read = next(each for each in self.lessons if each.name == name)
+        self.open = OpenLesson(read)
+        self.progress.last = name
+        commands = []
+        snapshot = self.state.snapshot
+        if snapshot is not None:
+            states = {broker.state for broker in snapshot.brokers}
+            if snapshot.faults or "paused" in states:
+                commands.append("heal")
+            if states - {"running", "starting", "paused"}:
+                commands.append("start-broker --all")
+            topics = {each.topic for each in snapshot.partitions} & set(read.lesson.topics)
+            if topics:
+                commands.append(f"topic delete {' '.join(sorted(topics))}")
+        return [*commands, *read.lesson.prepare]
+
+    def leave(self) -> None:
+        self.open = None
+
+    def guess(self, choice: int, now_ns: int) -> None:
+        """`choice` is the number of the choice, from 1."""
+        assert self.open is not None
+        self.open.chosen = choice
+        self.forward(now_ns)
+
+    def forward(self, now_ns: int) -> None:
+        """Go to the next place. A step that is not done is skipped. After the explanation, the
+        lesson is closed."""
+        lesson = self.open
+        assert lesson is not None
+        if lesson.place == lesson.end:
+            self.open = None
+            return
+        self._go_to_place(lesson, lesson.place + 1, now_ns)
+
+    def start(self, run: Callable[[Sequence[str]], bool], now_ns: int) -> str:
+        """Start the commands of this step with `run`, which returns False when it cannot. Returns
+        why they were not started, or ""."""
+        lesson, commands = self.open, self.commands()
+        if lesson is None or not commands:
+            return "there is no command to run now"
+        if lesson.started:
+            return "this was started already; the lesson goes on when it sees the effect"
+        if not run(commands):
+            return "the lesson is not ready yet, or too many of its commands are running"
+        lesson.started, lesson.started_ns = commands, now_ns
+        lesson.step_of.update({each.removesuffix(" &"): lesson.place for each in commands})
+        return ""
+
+    def back(self, now_ns: int) -> None:
+        """Go to the place before this one. A step that is done stays done."""
+        if self.open is not None and self.open.place:
+            self._go_to_place(self.open, self.open.place - 1, now_ns)
+
+    def _go_to_place(self, lesson: OpenLesson, place: int, now_ns: int) -> None:
+        lesson.place = place
+        lesson.waiting, lesson.started = None, []
+        if lesson.step is not None and place not in lesson.noticed:
+            conditions = lesson.read.conditions[place - 1]
+            lesson.waiting = Waiting(conditions, self.state, now_ns)
+
+    # --- what happens ---------------------------------------------------------------------
+
+    def update(
+        self, snapshot: ClusterSnapshot, events: Sequence[ClusterEvent], now_ns: int
+    ) -> Noticed | None:
+        """The cluster has this state, after these events."""
+        self.state = replace(self.state, snapshot=snapshot)
+        return self._check_step(events, now_ns)
+
+    def update_groups(self, groups: Sequence[Group], now_ns: int) -> Noticed | None:
+        self.state = replace(self.state, groups={group.group: group for group in groups})
+        return self._check_step((), now_ns)
+
+    def happened(self, happening: Printed | Ended | Did, now_ns: int) -> Noticed | None:
+        """A command of the lesson has printed a line or ended, or a key was pressed."""
+        if self.open is not None and isinstance(happening, Printed) and not happening.is_note:
+            lines = self.open.output.setdefault(happening.command, Counter())
+            if happening.line in lines or len(lines) < LINES_MAX:
+                lines[happening.line] += 1
+        if self.open is not None and isinstance(happening, Ended) and happening.exit_code:
+            started = [each.removesuffix(" &") for each in self.open.started]
+            if happening.command in started:
+                self.open.started = []
+        return self._check_step((happening,), now_ns)
+
+    def _check_step(self, happenings: Sequence[Happening], now_ns: int) -> Noticed | None:
+        lesson = self.open
+        if lesson is None or lesson.waiting is None or lesson.step is None:
+            return None
+        waiting = lesson.waiting
+        for happening in happenings:
+            waiting.happened(happening)
+            waiting.advance(self.state)
+        waiting.state(self.state)
+        lesson.figures.update(waiting.figures)
+        if not waiting.is_over:
+            return None
+        number = lesson.place
+        text = fill_in(lesson.step.then, self.state, lesson.figures, lesson.output)
+        lesson.noticed[number] = text
+        if lesson.is_complete:
+            self.progress.finish(lesson.name)
+        self._go_to_place(lesson, number + 1, now_ns)
+        return Noticed(number, text)
+
+    # --- what the TUI shows ---------------------------------------------------------------
+
+    @property
+    def needs_groups(self) -> bool:
+        """Whether the open lesson needs the state of consumer groups."""
+        return self.open is not None and self.open.read.needs_groups
+
+    def task(self) -> str:
+        """What the learner has to do now; "" when no step is open."""
+        if self.open is None or self.open.step is None:
+            return ""
+        return self.fill_in(self.open.step.do)
+
+    def advice(self, now_ns: int) -> str:
+        """What to do when this step takes longer than usual; "" while it does not."""
+        lesson, snapshot = self.open, self.state.snapshot
+        if lesson is None or not lesson.started or lesson.place in lesson.noticed:
+            return ""
+        if now_ns - lesson.started_ns < SLOW_NS:
+            return ""
+        found = ["This takes longer than usual."]
+        brokers = snapshot.brokers if snapshot is not None else []
+        if down := [str(each.id) for each in brokers if each.state != "running"]:
+            found.append(f"Not running: broker {', '.join(down)}. Select it by its digit, press r.")
+        found.append("If nothing helps, press d and begin the lesson again.")
+        return " ".join(found)
+
+    def commands(self) -> list[str]:
+        """The commands that the key x runs now, without the word kcluster. A command is left out
+        while it cannot run, for example because the partition that it names has no leader."""
+        if self.open is None or self.open.step is None:
+            return []
+        filled = (
+            fill_in_command(each, self.state, self.open.figures) for each in self.open.step.commands
+        )
+        return [command for command in filled if command is not None]
+
+    def fill_in(self, text: str) -> str:
+        """The text with the figures of this cluster."""
+        assert self.open is not None
+        return fill_in(text, self.state, self.open.figures, self.open.output)

@@ -1,0 +1,160 @@
+"""Puts the figures of this cluster into the texts and commands of a lesson.
+
+    {Elected.leader}            a field of the last event of this kind that a step waited for
+    {Elected.ms}                the time from the first event of the step to this one
+    {lost}                      a word that a command has printed, see `says` of conditions
+    {leader learn-first-0}      the state now: see `OF_PARTITION`, `OF_GROUP` and `OF_COMMAND`
+
+A line of a text is left out when one of its figures is not known, for example because the learner
+has skipped a step.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from kcluster.basics.model import NO_LEADER
+from kcluster.client_core.results import Group
+from kcluster.observe.snapshot import PartitionStatus
+from kcluster.tools.learn.conditions import (
+    EVENT_FIELDS,
+    EVENTS,
+    Figures,
+    State,
+    begins,
+    high_watermark,
+    idle_members,
+    lag_of,
+    log_end,
+)
+
+Value = str | int | bool | list[int] | None
+"""None for a figure that is not known."""
+
+Output = Mapping[str, Counter[str]]
+"""By command: how often it has printed each line, oldest first."""
+
+PLACE: Final = re.compile(r"\{(\w+)(?:\.(\w+))?(?: +([^{}]+?))? *\}")
+
+
+def _records(partition: PartitionStatus) -> int | None:
+    found = partition.leader_replica
+    if found.log_end is None or found.log_start is None:
+        return None
+    return found.log_end - found.log_start
+
+
+def _followers(partition: PartitionStatus) -> list[int]:
+    in_sync = [each.broker for each in partition.replicas if each.broker in partition.isr]
+    return [id for id in in_sync if id != partition.leader]
+
+
+OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
+    "leader": lambda each: each.leader if each.leader != NO_LEADER else None,
+    "follower": lambda each: next(iter(_followers(each)), None),
+    "followers": _followers,
+    "isr": lambda each: each.isr,
+    "log_end": lambda each: each.leader_replica.log_end,
+    "last_offset": lambda each: log_end(each) - 1,
+    "high_watermark": high_watermark,
+    "last_stable_offset": lambda each: each.last_stable_offset,
+    "records": _records,
+    "segments": lambda each: None if each.is_offline else len(each.leader_replica.segments),
+}
+"""The figures of a partition, such as {leader learn-first-0}."""
+
+OF_GROUP: Final[Mapping[str, Callable[[Group], Value]]] = {
+    "lag": lag_of,
+    "members": lambda group: len(group.members),
+    "idle": idle_members,
+    "committed": lambda group: sum(each.committed or 0 for each in group.partitions),
+}
+"""The figures of a consumer group, such as {lag learn-slow}."""
+
+OF_COMMAND: Final[Mapping[str, Callable[[Counter[str]], Value]]] = {
+    "lines": lambda lines: lines.total(),
+    "repeated": lambda lines: lines.total() - len(lines),
+    "first_line": lambda lines: next(iter(lines), None),
+    "last_line": lambda lines: next(reversed(lines), None),
+}
+"""The figures of what the commands of the lesson that begin with these words have printed, such as
+{repeated consume learn-twice}."""
+
+
+def fill_in(text: str, state: State, figures: Figures, output: Output) -> str:
+    """The text with figures. A line is left out when one of its figures is not known."""
+    lines = (_filled(line, state, figures, output, as_text) for line in text.strip().splitlines())
+    return "\n".join(line for line in lines if line is not None)
+
+
+def fill_in_command(command: str, state: State, figures: Figures) -> str | None:
+    """A command with brokers and other figures; None when one of them is not known now."""
+    return _filled(command, state, figures, {}, _as_argument)
+
+
+def _filled(
+    line: str, state: State, figures: Figures, output: Output, show: Callable[[Value], str]
+) -> str | None:
+    values = [_value(found, state, figures, output) for found in PLACE.finditer(line)]
+    if any(value in (None, []) for value in values):
+        return None
+    shown = iter([show(value) for value in values])
+    return PLACE.sub(lambda _: next(shown), line)
+
+
+def _value(found: re.Match[str], state: State, figures: Figures, output: Output) -> Value:
+    word, field, subject = found.groups()
+    if subject is None:
+        return figures.get(f"{word}.{field}" if field else word)
+    if word in OF_PARTITION:
+        topic, _, partition = subject.rpartition("-")
+        partitions = state.partitions(topic, int(partition))
+        return OF_PARTITION[word](partitions[0]) if partitions else None
+    if word in OF_GROUP:
+        group = (state.groups or {}).get(subject)
+        return OF_GROUP[word](group) if group is not None else None
+    lines: Counter[str] = Counter()
+    for command, printed in output.items():
+        if begins(command, subject):
+            lines.update(printed)
+    return OF_COMMAND[word](lines)
+
+
+def as_text(value: Value) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(str, sorted(value)))
+    return f"{value:,}" if isinstance(value, int) and not isinstance(value, bool) else str(value)
+
+
+def _as_argument(value: Value) -> str:
+    return " ".join(map(str, value)) if isinstance(value, list) else str(value)
+
+
+def names_a_group(text: str) -> bool:
+    return any(found[1] in OF_GROUP and found[3] for found in PLACE.finditer(text))
+
+
+def mistakes(text: str, said: set[str]) -> Iterator[str]:
+    """What is wrong with the names in braces. `said` has the words that conditions find in the
+    output of commands."""
+    rest = PLACE.sub("", text)
+    if "{" in rest or "}" in rest:
+        yield "a brace without a name; names are like {Elected.leader} or {leader learn-first-0}"
+    for found in PLACE.finditer(text):
+        word, field, subject = found.groups()
+        if subject is not None:
+            known = [*OF_PARTITION, *OF_GROUP, *OF_COMMAND]
+            if field or word not in known:
+                yield f"{found[0]} is not known; there are {', '.join(known)}"
+            elif word in OF_PARTITION and not re.fullmatch(r"\S+-\d+", subject):
+                yield f"{found[0]} needs a partition, such as learn-first-0"
+        elif field is None:
+            if word not in said:
+                yield f"{found[0]} is in no `says` of a condition; there are {sorted(said)}"
+        elif word not in EVENTS:
+            yield f"{found[0]} is no event; there are {', '.join(sorted(EVENTS))}"
+        elif field not in (names := (*EVENT_FIELDS, *EVENTS[word], "ms")):
+            yield f"{found[0]} is not known; {word} has {', '.join(dict.fromkeys(names))}"

@@ -1,0 +1,163 @@
+"""Finds, reads and checks the files of lessons.
+
+Each directory has the lessons of one language. They are shown in the order of their file names.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import tomllib
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kcluster.basics import command_hints
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.tools.learn import figures
+from kcluster.tools.learn.commands import HOLD, KILL
+from kcluster.tools.learn.conditions import KINDS, CommandRuns, Condition, GroupIs, TopicIs, parse
+from kcluster.tools.learn.lesson import CheckedLesson, End, Guess, Lesson, Step
+
+SHIPPED: Final = Path(__file__).with_name("lessons")
+"""The lessons that belong to kcluster, in a directory for each language."""
+
+ENGLISH: Final = "en"
+PREFIX: Final = "learn-"
+"""Topics of lessons begin with this, because they are deleted."""
+
+LESSONS_MAX: Final = 200
+STEPS_MAX: Final = 20
+FILE_BYTES_MAX: Final = 1 << 16
+
+STRUCTS: Final[Mapping[str, type[msgspec.Struct]]] = {
+    "": Lesson, "guess": Guess, "steps": Step, "end": End,
+}  # fmt: skip
+"""What a file has at each place."""
+
+_PLACE: Final = re.compile(r"^(.*) - at `\$\.?(.*)`$")
+_BEFORE: Final = re.compile(r"seq (?:-f \S+ )?(?:\d+ )?\d+ \| |kill -(?:9|INT) ")
+"""What may stand before a command of kcluster."""
+
+
+def shipped() -> Path:
+    """The directory of the lessons in the language of this user, or else in English."""
+    name = next(filter(None, map(os.environ.get, ("LC_ALL", "LC_MESSAGES", "LANG"))), "")
+    found = SHIPPED / name[:2].lower()
+    return found if name[:2].isalpha() and found.is_dir() else SHIPPED / ENGLISH
+
+
+def read_all(directory: Path) -> list[CheckedLesson]:
+    """The lessons of a directory. Raises UsageError when it has none, or one with a mistake."""
+    try:
+        paths = sorted(directory.glob("*.toml"))
+    except OSError as error:
+        raise _problem(f"{directory} cannot be read", str(error)) from None
+    if not 0 < len(paths) <= LESSONS_MAX:
+        raise _problem(
+            f"{directory} has {len(paths)} lessons",
+            f"it needs between 1 and {LESSONS_MAX} files whose names end with .toml",
+        )
+    return [read(path) for path in paths]
+
+
+def read(path: Path) -> CheckedLesson:
+    """Read a file. Raises UsageError that names the place of the first mistake."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+        if len(data) > FILE_BYTES_MAX:
+            raise ValueError(f"it is larger than {FILE_BYTES_MAX >> 10} KiB")
+        lesson = msgspec.convert(tomllib.loads(data.decode()), Lesson)
+        conditions = [list(_conditions(lesson, number)) for number in range(len(lesson.steps))]
+        said = {name for each in conditions for one in each for name in _said(one)}
+        for place, problem in _mistakes(lesson, said):
+            raise ValueError(f"{place}: {problem}")
+    except msgspec.ValidationError as error:
+        raise _problem(f"{path} is not a lesson", _where(str(error), STRUCTS)) from None
+    except (OSError, ValueError) as error:  # of TOML and UTF-8, too
+        raise _problem(f"{path} is not a lesson", str(error)) from None
+    texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
+    needs_groups = any(isinstance(one, GroupIs) for each in conditions for one in each)
+    own = [one.ran for each in conditions for one in each if isinstance(one, CommandRuns)]
+    killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
+    own += [found[2] for found in killed if found is not None]
+    return CheckedLesson(
+        path.stem, lesson, conditions, needs_groups or any(map(figures.names_a_group, texts)), own
+    )
+
+
+def _problem(what: str, why: str) -> UsageError:
+    return InvalidInput(what, why, "kcluster learn --list")
+
+
+def _where(error: str, kinds: Mapping[str, type[msgspec.Struct]], at: str = "") -> str:
+    """The message of msgspec with the place in front, such as "steps 2, do: Expected `str`". For an
+    unknown field it lists those of `kinds`, which has the struct at each place."""
+    found = _PLACE.match(error)
+    message, path = found.groups() if found is not None else (error, "")
+    place = re.sub(r"\[(\d+)\]", lambda number: f" {int(number[1]) + 1}", path)
+    kind = kinds.get(path.partition("[")[0])
+    if kind is not None and "unknown field" in message:
+        message += f"; there are {', '.join(kind.__struct_fields__)}"
+    return ": ".join(filter(None, (at, place.replace(".", ", "), message)))
+
+
+def _conditions(lesson: Lesson, step: int) -> Iterator[Condition]:
+    for number, raw in enumerate(lesson.steps[step].until, 1):
+        at = f"steps {step + 1}, until {number}"
+        try:
+            yield parse(raw)
+        except msgspec.ValidationError as error:
+            kind = next(KINDS[name] for name in KINDS if name in raw)
+            raise ValueError(_where(str(error), {"": kind}, at)) from None
+        except ValueError as error:
+            raise ValueError(f"{at}: {error}") from None
+
+
+def _mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
+    """The place of each mistake that the types of the fields do not exclude, and what it is."""
+    if not 0 < len(lesson.steps) <= STEPS_MAX:
+        yield "steps", f"a lesson has between 1 and {STEPS_MAX} steps"
+    if not 0 < lesson.guess.right <= len(lesson.guess.choices):
+        yield "guess, right", f"{lesson.guess.right} is not the number of a choice, from 1"
+    for topic in lesson.topics:
+        if not topic.startswith(PREFIX):
+            yield "topics", f"{topic!r} does not begin with {PREFIX}, and would be deleted"
+    for command in lesson.prepare:
+        for problem in _command_mistakes(command):
+            yield "prepare", problem
+    yield from (("end, why", problem) for problem in figures.mistakes(lesson.end.why, said))
+    for number, step in enumerate(lesson.steps, 1):
+        place = f"steps {number}"
+        if not step.until:
+            yield f"{place}, until", "it needs a condition, or the step would never be done"
+        for text in (step.do, step.then, *step.commands):
+            yield from ((place, problem) for problem in figures.mistakes(text, said))
+        for command in step.commands:
+            yield from ((f"{place}, run", problem) for problem in _command_mistakes(command))
+
+
+def _command_mistakes(command: str) -> Iterator[str]:
+    """What is wrong with a command: see `kcluster/tools/learn/commands.py`."""
+    name = _BEFORE.sub("", command, count=1).partition(" ")[0]
+    if name not in (*command_hints.COMMANDS, HOLD):
+        yield (
+            f"{command!r} is not a command of kcluster; commands are like 'produce learn-first',"
+            " 'seq 100 | produce learn-first', or 'kill -9 consume learn-first'"
+        )
+    try:
+        shlex.split(command)
+    except ValueError as error:
+        yield f"{command!r}: {error}"
+
+
+def _said(condition: Condition) -> list[str]:
+    """The figures that this condition finds, besides those of events."""
+    if isinstance(condition, CommandRuns):
+        return [*re.findall(r"\{(\w+)\}", condition.says), *filter(None, [condition.lost_as])]
+    is_about_new = isinstance(condition, TopicIs) and condition.new_records
+    return ["written", "written_to"] if is_about_new else []

@@ -1,0 +1,72 @@
+"""The content of a lesson's file. `docs/lessons.md` describes it for people who write lessons."""
+
+from __future__ import annotations
+
+import msgspec
+
+from kcluster.tools.learn.conditions import Condition, RawCondition
+
+
+class Guess(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The question at the beginning. It is answered by the explanation at the end."""
+
+    question: str
+    choices: list[str]
+    right: int
+    """The number of the right choice, counted from 1."""
+
+
+class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One thing that the learner does."""
+
+    do: str
+    until: list[RawCondition]
+    """What has to happen, one after the other, before the step is done."""
+    run: str | list[str] = ""
+    """The commands that the key x runs, one after the other: see `kcluster/tools/learn/commands.py`."""
+    then: str = ""
+    """What has happened, with the figures of this cluster."""
+
+    @property
+    def commands(self) -> list[str]:
+        return [self.run] if isinstance(self.run, str) and self.run else list(self.run)
+
+
+class End(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What the learner reads after the last step."""
+
+    why: str
+    untrue: str
+    """The misunderstanding that this lesson removes."""
+    question: str
+    answer: str
+
+
+class Lesson(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    title: str
+    learn: str
+    """The sentence to be understood. It is shown at the end, because it answers the guess."""
+    see: str
+    """What is to be seen, in three or four sentences."""
+    guess: Guess
+    steps: list[Step]
+    end: End
+    topics: list[str] = []
+    """The topics that the lesson uses. Those that exist are deleted when it begins."""
+    prepare: list[str] = []
+    """Commands that run when the lesson begins, after that."""
+
+
+class CheckedLesson(msgspec.Struct, frozen=True):
+    """A lesson that was read from its file and checked."""
+
+    name: str
+    """The name of its file, without the suffix. Translations have the same name."""
+    lesson: Lesson
+    conditions: list[list[Condition]]
+    """Those of each step."""
+    needs_groups: bool = False
+    """Whether a condition or a text is about a consumer group."""
+    own: list[str] = []
+    """The first words of commands that only count when the lesson has started them, because it
+    looks at what they print or kills them."""

@@ -1,0 +1,72 @@
+"""The course on a running cluster, without the TUI: plain text and tests use it."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from typing import Final
+
+from kcluster.client.admin import Admin
+from kcluster.observe.watch import watch
+from kcluster.tools.learn.commands import Commands
+from kcluster.tools.learn.conditions import Printed
+from kcluster.tools.learn.course import Course, Noticed, OpenLesson
+
+INTERVAL_MS: Final = 100
+PRINTED_MAX: Final = 100
+GROUPS_S: Final = 0.5
+"""How often groups are described while a lesson is about them."""
+
+
+class Session:
+    """Only one thread may use a session."""
+
+    def __init__(self, cluster: str, course: Course) -> None:
+        self.course = course
+        self.printed: deque[tuple[int, str]] = deque(maxlen=PRINTED_MAX)
+        """What the commands of the open lesson have printed: the number of the step, and a line."""
+        self._cluster = cluster
+        self._watch = watch(cluster, interval_ms=INTERVAL_MS)
+        self._admin = Admin(cluster=cluster)
+        self._groups_s = 0.0
+        self.commands = Commands(cluster)
+
+    def __enter__(self) -> Session:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.commands.close()
+        self._admin.close()
+        self._watch.close()
+
+    @property
+    def lesson(self) -> OpenLesson:
+        assert self.course.open is not None
+        return self.course.open
+
+    def look(self) -> Noticed | None:
+        """See what has happened since the last look. Returns the step that it completed."""
+        noticed = None
+        for news in self.commands.news():
+            if isinstance(news, Printed) and self.course.open is not None:
+                self.printed.append((self.course.open.step_of.get(news.command, 0), news.line))
+            noticed = self.course.happened(news, time.monotonic_ns()) or noticed
+        if noticed is not None:
+            return noticed
+        snapshot, events = self._watch.look()
+        if noticed := self.course.update(snapshot, events, time.monotonic_ns()):
+            return noticed
+        if self.course.needs_groups and time.monotonic() - self._groups_s > GROUPS_S:
+            self._groups_s = time.monotonic()
+            return self.course.update_groups(self._admin.describe_groups(), time.monotonic_ns())
+        return None
+
+    def begin(self, name: str) -> None:
+        """Open a lesson, and wait until the cluster is ready for it."""
+        before, self.commands = self.commands, Commands(self._cluster)
+        self.look()
+        self.commands.prepare(self.course.begin(name), before)
+        while not self.commands.is_ready:
+            self.look()
+        self.look()
+        self.printed.clear()
