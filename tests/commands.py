@@ -103,7 +103,7 @@ def _close() -> None:
 
 def _serve(listener: socket.socket) -> None:
     main = importlib.import_module("kcluster.cli.main")
-    importlib.import_module("kcluster.cli.registry").commands()
+    importlib.import_module("kcluster.cli.framework.loader").commands()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets ended commands at once
     # The test process closes our standard input at its end.
     while 0 not in select.select([listener, 0], [], [])[0]:

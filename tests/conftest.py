@@ -21,7 +21,7 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
 from kcluster.basics import command_hints
-from kcluster.cli import output
+from kcluster.cli.framework import output
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -26,10 +26,10 @@ from pathlib import Path
 from textual.pilot import Pilot
 
 from kcluster.tui.app import Top
-from kcluster.tui.colours import DARK
 from kcluster.tui.pages.learn import Learn
 from kcluster.tui.start import Opening
 from kcluster.tui.watch_feed import WatchFeed
+from kcluster.tui.widgets.colours import DARK
 
 HERE = Path(__file__).parent
 NAME = "dev"

@@ -44,18 +44,18 @@ def main() -> None:
 def run(arguments: list[str]) -> int:
     """Run one command line. Returns the exit code."""
     if arguments[:1] == ["__complete"]:
-        from kcluster.cli import complete
+        from kcluster.cli.framework import completion_candidates
 
-        return complete.run(arguments[1:])
+        return completion_candidates.run(arguments[1:])
     if arguments == ["--version"]:
         arguments = ["version"]
     command = next((word for word in arguments if not word.startswith("-")), "")
     arguments, program = _without_program(command, arguments)
     is_help = not {"-h", "--help"}.isdisjoint(arguments)
     if command == "up" and not is_help:
-        from kcluster.cli import ahead
+        from kcluster.cli.framework import prestart
 
-        ahead.launch()
+        prestart.launch()
     # Whoever ignores it hands that on, and the exit codes of our children would be lost.
     import signal
 
@@ -75,11 +75,11 @@ def run(arguments: list[str]) -> int:
     except KclusterError as refused:
         if is_debug:
             raise
-        from kcluster.cli import output
+        from kcluster.cli.framework import output
 
         problem = refused
         if isinstance(refused, UsageError) and refused.exit_code == EXIT_USAGE:
-            from kcluster.cli import suggest
+            from kcluster.cli.framework import suggest
 
             target = command_hints.target()
             if target[:1] == ("-c",) and "=" in target[1]:
@@ -96,7 +96,7 @@ def run(arguments: list[str]) -> int:
         # For example, the disk is full to which the output is redirected.
         if is_debug:
             raise
-        from kcluster.cli import output
+        from kcluster.cli.framework import output
 
         where = f": {problem.filename}" if problem.filename else ""
         why = f"{problem.strerror or problem}{where}"
@@ -120,11 +120,11 @@ def _without_program(command: str, arguments: list[str]) -> tuple[list[str], lis
 def _dispatch(command: str, arguments: list[str], program: list[str]) -> int:
     import typer
 
-    from kcluster.cli import registry
-    from kcluster.cli.parameters import ClickException
+    from kcluster.cli.framework import loader
+    from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
-    root = registry.commands(command)
+    root = loader.commands(command)
     gc.freeze()
     gc.enable()
     try:
@@ -135,7 +135,7 @@ def _dispatch(command: str, arguments: list[str], program: list[str]) -> int:
             **_defaults(root, command, arguments),
         )
     except ClickException as problem:
-        from kcluster.cli import output
+        from kcluster.cli.framework import output
 
         if type(problem).__name__ == "NoArgsIsHelpError":  # its message is the help of a group
             sys.stderr.write(f"{problem.format_message()}\n")
@@ -154,7 +154,7 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
 
     It suggests a corrected command line when one can be found.
     """
-    from kcluster.cli import suggest
+    from kcluster.cli.framework import suggest
     from kcluster.errors import UsageError
 
     context: Any = getattr(problem, "ctx", None)
@@ -184,7 +184,7 @@ def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
     options = arguments[: arguments.index("--")] if "--" in arguments else arguments
     if not {"-h", "--help"}.isdisjoint(options):
         return {}  # help needs no values, and would list an environment variable for each option
-    from kcluster.cli import defaults
+    from kcluster.cli.framework import defaults
 
     defaults.name_variables(root)
     config_files = defaults.files(without_project=defaults.names_a_file(command, arguments))

@@ -2,7 +2,7 @@
 
     client_settings(directory, cluster, "alice").librdkafka
 
-`cli/pasted_settings.py` writes them in the languages of the clients.
+`supervisor_client/pasted_settings.py` writes them in the languages of the clients.
 """
 
 from __future__ import annotations

@@ -15,8 +15,8 @@ from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, words_of
-from kcluster.tui.dialog import Choice, Menu
 from kcluster.tui.view import View
+from kcluster.tui.widgets.dialog import Choice, Menu
 from kcluster.wire import control as c
 from kcluster.wire.faults import LinkFault
 

@@ -17,21 +17,21 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.observe.watch import Update
 from kcluster.tui import actions, keys
-from kcluster.tui.canvas import Canvas
-from kcluster.tui.dialog import Dialog, Prompt
-from kcluster.tui.ending import TuiEnding
-from kcluster.tui.event_panel import command
 from kcluster.tui.feeds import LoadFeed, PageFeed, start_action, text_of, work
 from kcluster.tui.frame import BROKERS_LINE, Frame
-from kcluster.tui.load_figures import LoadState
+from kcluster.tui.overview.event_panel import command
+from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.page import Page
 from kcluster.tui.pages import bar_of, load
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
-from kcluster.tui.terminal import TerminalDriver
+from kcluster.tui.terminal.driver import TerminalDriver
+from kcluster.tui.terminal.ending import TuiEnding
 from kcluster.tui.view import Done, View
 from kcluster.tui.watch_feed import WatchFeed
+from kcluster.tui.widgets.canvas import Canvas
+from kcluster.tui.widgets.dialog import Dialog, Prompt
 from kcluster.wire.control import Stop
 
 LEAVE_RUNNING, STOP_CLUSTER = "running", "stop"
@@ -372,13 +372,13 @@ class Top(App[str]):
 
     def picture(self) -> str:
         """The TUI as an SVG file."""
-        from kcluster.tui.svg import svg  # noqa: PLC0415 - rarely needed
+        from kcluster.tui.terminal.svg import svg  # noqa: PLC0415 - rarely needed
 
         lines = self._frame.draw(self.pages, None, *self._canvas.size)
         return svg(lines, self.view.palette, self.title)
 
     def action_save(self) -> None:
-        from kcluster.tui.svg import save  # noqa: PLC0415 - rarely needed
+        from kcluster.tui.terminal.svg import save  # noqa: PLC0415 - rarely needed
 
         view = self.view
         # The name of an external cluster may be an address.

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kcluster.tui import brokers, keys, panels
-from kcluster.tui.dialog import Dialog, Prompt
-from kcluster.tui.lines import Line, Row, fit, plain, to_width, width_of
+from kcluster.tui import keys
+from kcluster.tui.overview import brokers, panels
 from kcluster.tui.page import Page
-from kcluster.tui.places import Places
-from kcluster.tui.symbols import ASCII, to_ascii
 from kcluster.tui.view import View
+from kcluster.tui.widgets.dialog import Dialog, Prompt
+from kcluster.tui.widgets.lines import Line, Row, fit, plain, to_width, width_of
+from kcluster.tui.widgets.places import Places
+from kcluster.tui.widgets.symbols import ASCII, to_ascii
 
 WIDTH_MIN, HEIGHT_MIN = 60, 16
 KEYS_WIDTH_MIN = 30

@@ -11,9 +11,9 @@ from kcluster.client_core.results import Group
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tools.learn.conditions import begins, idle_members, lag_of
 from kcluster.tools.learn.course import Course
-from kcluster.tui import figures
-from kcluster.tui.lines import EMPTY, Line, Row, clean, cut, left, right, width_of
-from kcluster.tui.symbols import Symbols
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import EMPTY, Line, Row, clean, cut, left, right, width_of
+from kcluster.tui.widgets.symbols import Symbols
 
 DONE = "✓"
 PARTITIONS_MAX = 6

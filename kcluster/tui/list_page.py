@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import ClassVar, Generic, TypeVar
 
-from kcluster.tui.dialog import filter_prompt
-from kcluster.tui.lines import Line, Row, box, clean, fit
 from kcluster.tui.page import Host, Page
+from kcluster.tui.widgets.dialog import filter_prompt
+from kcluster.tui.widgets.lines import Line, Row, box, clean, fit
 
 R = TypeVar("R")
 

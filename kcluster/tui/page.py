@@ -10,10 +10,10 @@ from typing import Any, ClassVar, Protocol, TypeVar
 
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.actions import Action
-from kcluster.tui.dialog import Dialog
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import Line
 from kcluster.tui.view import View
+from kcluster.tui.widgets.dialog import Dialog
+from kcluster.tui.widgets.lines import Line
 
 T = TypeVar("T")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import ClassVar
 
-from kcluster.tui.lines import Line, box, width_of
 from kcluster.tui.page import Host, Page
+from kcluster.tui.widgets.lines import Line, box, width_of
 
 HINT = "↑ ↓ move   esc back"
 HINT_REST = 12

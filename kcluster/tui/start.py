@@ -5,16 +5,16 @@ from __future__ import annotations
 import queue
 from typing import TYPE_CHECKING
 
-from kcluster.tui.colours import EITHER, Palette
-from kcluster.tui.symbols import ASCII, UNICODE
 from kcluster.tui.view import View
 from kcluster.tui.watch_feed import WatchFeed
+from kcluster.tui.widgets.colours import EITHER, Palette
+from kcluster.tui.widgets.symbols import ASCII, UNICODE
 
 if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
-    from kcluster.tui.ending import TuiEnding
     from kcluster.tui.first_picture import FirstPicture
+    from kcluster.tui.terminal.ending import TuiEnding
 
 FIRST_S = 0.5
 """How long the first picture waits for the state of the cluster."""

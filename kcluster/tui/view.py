@@ -21,12 +21,12 @@ from kcluster.observe.snapshot import (
     PartitionStatus,
 )
 from kcluster.observe.watch import Update
-from kcluster.tui.colours import EITHER, Palette
-from kcluster.tui.history import Traffic
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import Line, clean
-from kcluster.tui.load_figures import LoadState, OtherLoads
-from kcluster.tui.symbols import UNICODE, Symbols
+from kcluster.tui.overview.history import Traffic
+from kcluster.tui.overview.load_figures import LoadState, OtherLoads
+from kcluster.tui.widgets.colours import EITHER, Palette
+from kcluster.tui.widgets.lines import Line, clean
+from kcluster.tui.widgets.symbols import UNICODE, Symbols
 from kcluster.wire.events import ClusterEvent
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.tools.chaos.reports import junit
 from kcluster.tools.chaos.reports.report import AnomalyReport, Report
 from tests.chaos.reports import HOSTILE, largest, lost, small

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.tools.chaos.judges.records import Verdict
 from kcluster.tools.chaos.load.ledger import Meter
 from kcluster.tools.chaos.reports.report import LoadSettings, ReplicaReport, Report, make_report

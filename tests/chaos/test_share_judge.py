@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.tools.chaos.judges.share_groups import Log, check, is_always_released
 from kcluster.tools.chaos.judges.verdict import Verdict
 from kcluster.tools.chaos.load.deliveries import Deliveries

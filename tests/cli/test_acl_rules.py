@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from kcluster.basics.limits import LIMITS
-from kcluster.cli import acl, acl_rules
-from kcluster.cli.acl_rules import Chosen, principal, resource_of
+from kcluster.cli.commands import acl, acl_rules
+from kcluster.cli.commands.acl_rules import Chosen, principal, resource_of
 from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster import Cluster
-from kcluster.cli.broker_settings import broker_settings, note_topic_settings
+from kcluster.cli.framework.broker_settings import broker_settings, note_topic_settings
 from kcluster.errors import UsageError
 
 
@@ -33,7 +33,7 @@ def test_one_error_lists_all_configs_that_are_not_accepted() -> None:
 def test_topic_settings_without_effect_are_named_for_a_cluster_of_kcluster(
     is_local: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kcluster.cli.broker_settings.is_local", lambda: is_local)
+    monkeypatch.setattr("kcluster.cli.framework.broker_settings.is_local", lambda: is_local)
     note_topic_settings({"retention.ms": "1", "remote.copy.lag.ms": "1"})
     note = "configs without effect: remote.copy.lag.ms. kcluster has no tiered storage.\n"
     assert capsys.readouterr().err == (note if is_local else "")

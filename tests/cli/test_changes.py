@@ -11,8 +11,9 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from kcluster.cli import changes, login, main, parameters, registry
-from kcluster.cli.elsewhere import DELETING
+from kcluster.cli import main
+from kcluster.cli.framework import changes, connection_options, loader, parameters
+from kcluster.cli.framework.foreign_commands import DELETING
 from kcluster.client.admin import admin_for
 from kcluster.client.connect import Target
 from kcluster.client.producer import Producer
@@ -21,7 +22,7 @@ from kcluster.supervisor_client.find import saved_file
 from kcluster.supervisor_client.saved import SavedCluster
 from tests.client.secure_broker import SecureBroker, running
 
-COMMANDS = dict(parameters.commands_in(registry.commands()))
+COMMANDS = dict(parameters.commands_in(loader.commands()))
 DELETIONS = [
     "topic delete orders", "topic trim orders --before end", "group delete billing",
     "group reset billing --to start", "acl rm --topic orders",
@@ -136,7 +137,7 @@ def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> N
 
 
 def test_a_read_only_connection_sends_no_change(run: Run, broker: SecureBroker) -> None:
-    target = login.saved_target("prod")
+    target = connection_options.saved_target("prod")
     assert target is not None
     with admin_for(target, 5_000) as admin:
         assert [topic.name for topic in admin.topics()] == ["orders"]
@@ -177,7 +178,7 @@ def test_a_change_names_the_saved_cluster_on_standard_error(
 ) -> None:
     monkeypatch.setenv("KCLUSTER_CLUSTER", "old")
     for line in [*CHANGES, "bench produce --acks 7", "bench compare old old --only none"]:
-        monkeypatch.setattr("kcluster.cli.output._is_quiet", False)
+        monkeypatch.setattr("kcluster.cli.framework.output._is_quiet", False)
         main.run(line.split())
         printed = capsys.readouterr()
         assert printed.err.startswith(f"using cluster old at {broker.address}\n"), line

@@ -9,7 +9,7 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.cli.verdict import VerdictFormat, exit_code, show
+from kcluster.cli.reports.verdict import VerdictFormat, exit_code, show
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.report import Report, with_faults
 from kcluster.tools.chaos.scenarios.run import with_program

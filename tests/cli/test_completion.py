@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
-from kcluster.cli.completion import SCRIPTS, Shell
+from kcluster.cli.commands.completion import SCRIPTS, Shell
 from kcluster.core.traces import GroupDeleted
 from kcluster.processes.snapshot_files import Snapshot, complete, copy_cluster
 from kcluster.processes.workdir import Workdir

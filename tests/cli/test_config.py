@@ -10,7 +10,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import ahead, defaults, main, registry, up
+from kcluster.cli import main
+from kcluster.cli.commands import up
+from kcluster.cli.framework import defaults, loader, prestart
 
 Requests = list[dict[str, Any]]
 
@@ -46,8 +48,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Requests:
         def run(self, launch: object) -> int:
             return 0
 
-    monkeypatch.setattr(ahead, "launch", lambda: None)
-    monkeypatch.setattr(ahead, "take", lambda: None)
+    monkeypatch.setattr(prestart, "launch", lambda: None)
+    monkeypatch.setattr(prestart, "take", lambda: None)
     monkeypatch.setattr(up, "_Up", Recorded)
     return requests
 
@@ -154,7 +156,7 @@ def test_cluster_at_the_top_of_the_file_applies_to_every_command(
 def test_a_nested_table_sets_options_of_a_command_in_a_group(project: Path) -> None:
     (project / "kcluster.toml").write_text("[topic.create]\npartitions = 6\n[group.ls]\n")
 
-    root: Any = registry.commands("topic")
+    root: Any = loader.commands("topic")
     values = defaults.read(defaults.files())
     assert defaults.default_map(root, "topic", values)["topic"]["create"] == {"partitions": "6"}
 
@@ -257,7 +259,7 @@ def test_without_a_file_none_is_parsed_and_up_starts_its_supervisor_first(
 import sys
 from kcluster.cli import ahead, main
 def launch():
-    early = [m for m in ('typer', 'tomllib', 'kcluster.cli.defaults') if m in sys.modules]
+    early = [m for m in ('typer', 'tomllib', 'kcluster.cli.framework.defaults') if m in sys.modules]
     print('launched before', early)
 ahead.launch = launch
 main.run(['up', '--restart', 'sometimes'])

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kcluster.cli.configs import alter_configs, corrected
+from kcluster.cli.reports.settings import alter_configs, corrected
 from kcluster.client import Config
 from kcluster.config.topics import check_topic_config
 from kcluster.errors import ApiError, ErrorCode

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli.consume import _line_format
-from kcluster.cli.reading import Isolation, Reading
+from kcluster.cli.commands.consume import _line_format
+from kcluster.cli.records.reading import Isolation, Reading
 from kcluster.client_core.consumer import ConsumerRecord, From
 from kcluster.observe.files import record_template
 from kcluster.wire.records import Record
@@ -45,7 +45,7 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
     monkeypatch: pytest.MonkeyPatch, rate: float
 ) -> None:
     clock = Clock()
-    monkeypatch.setattr("kcluster.cli.reading.time", clock)
+    monkeypatch.setattr("kcluster.cli.records.reading.time", clock)
     reading = Reading(
         ["orders"], From(), "", lambda taken: None, None, rate,
         exits_at_end=False, isolation=Isolation.READ_UNCOMMITTED,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import defaults
+from kcluster.cli.framework import defaults
 from kcluster.errors import UsageError
 from kcluster.observe.files import encodings
 from kcluster.observe.files.encodings import BINARY, LineReader

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import events
+from kcluster.cli.commands import events
 from kcluster.observe.local_time import clock
 from kcluster.processes.journal import Journal
 from tests.processes.test_journal import event, of_partition

@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from kcluster.basics import command_hints
-from kcluster.cli import main, registry
+from kcluster.cli import main
+from kcluster.cli.framework import loader
 from tests.pages import PAGES, blocks
 
 WIDTH_MAX = 100
@@ -25,7 +26,7 @@ def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]
         yield from commands(below, (*path, name))
 
 
-ROOT: Any = registry.commands()
+ROOT: Any = loader.commands()
 ALL = sorted(commands(ROOT))
 
 

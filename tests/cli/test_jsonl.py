@@ -7,10 +7,10 @@ import json
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli.jsonl import Input, parsed
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
 from kcluster.observe.files import record_template
+from kcluster.observe.files.jsonl import Input, parsed
 from kcluster.observe.files.record_json import json_line
 from kcluster.wire.records import Header, Record
 

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import main, records, registry
+from kcluster.cli import main
+from kcluster.cli.framework import loader
+from kcluster.cli.records import options
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.processes.workdir import Workdir
 from tests.client.authorities import Authority
@@ -82,7 +84,7 @@ def test_a_saved_name_means_the_address_and_the_sign_in(
 
 
 def test_commands_declare_their_cluster_before_the_address_that_depends_on_it() -> None:
-    commands = [registry.commands()]
+    commands = [loader.commands()]
     for command in commands:
         commands += getattr(command, "commands", {}).values()
         names = [param.name for param in command.params]
@@ -146,6 +148,6 @@ def test_options_that_do_not_go_together_are_refused(
 
 def test_a_missing_right_is_named_with_the_command_that_shows_the_rights() -> None:
     code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    error = records.refusal(code, f"topic a cannot be written to: {code.name}", "a", " -c x")
+    error = options.refusal(code, f"topic a cannot be written to: {code.name}", "a", " -c x")
     assert error.what == "topic a cannot be written to: access is denied"
     assert error.hint == "kcluster acl ls -c x"

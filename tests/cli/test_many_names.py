@@ -10,7 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli import kafka, topic
+from kcluster.cli.commands import topic
+from kcluster.cli.framework import kafka
 from kcluster.client_core import operations
 from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
 from kcluster.wire.messages import delete_topics as dt

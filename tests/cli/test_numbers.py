@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import main, numbers, parameters, records, registry
+from kcluster.cli import main
+from kcluster.cli.framework import loader, numbers, parameters
+from kcluster.cli.records import options
 from kcluster.client_core.places import From, Place
 from kcluster.errors import UsageError
 
@@ -65,7 +67,7 @@ def test_other_text_is_not_a_duration(text: str) -> None:
     ],
 )  # fmt: skip
 def test_positions_accept_numbers_with_units(text: str, place: From) -> None:
-    assert records.position(text) == place
+    assert options.position(text) == place
 
 
 def test_every_option_that_is_a_number_takes_units() -> None:
@@ -85,7 +87,7 @@ def test_every_option_that_is_a_number_takes_units() -> None:
                     assert reader.read("1k") == 1000, param.name
                     assert reader.read("1_000") == 1000, param.name
 
-    look(registry.commands())
+    look(loader.commands())
     assert found > 30
 
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcluster.cli import output
+from kcluster.cli.framework import output
 from kcluster.errors import ApiError, ErrorCode, UsageError
 
 NAME = "a\x1b[2J\x9b\r\ntry: b"

@@ -6,7 +6,7 @@ import ast
 import json
 import re
 
-from kcluster.cli import pasted_settings
+from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import ClientSettings
 
 SETTINGS = ClientSettings(

@@ -10,7 +10,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import clusters, login, main
+from kcluster.cli import main
+from kcluster.cli.commands import clusters
+from kcluster.cli.framework import connection_options
 from kcluster.client.connect import Target
 from kcluster.client.security import ClientSecurity
 from kcluster.errors import UsageError
@@ -146,7 +148,7 @@ def test_a_registry_of_a_file_does_not_replace_that_of_a_typed_cluster(
         asked.append(given)
         raise UsageError("the test ends the command here", "", "")
 
-    monkeypatch.setattr(login, "_named_registry", stop)
+    monkeypatch.setattr(connection_options, "_named_registry", stop)
     own = f'[schema.ls]\nregistry = "http://{PROD}"\nregistry-user = "alice"\n'
     whole = {"registry": f"http://{PROD}", "registry_user": "alice"}
     for line, project, expected in [

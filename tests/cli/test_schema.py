@@ -9,10 +9,13 @@ from pathlib import Path
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli import jsonl, main, output, produce
-from kcluster.cli.schema_records import Decoder, encoding_parser
+from kcluster.cli import main
+from kcluster.cli.commands import produce
+from kcluster.cli.framework import output
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
+from kcluster.observe.files import jsonl
+from kcluster.registry.schema_records import Decoder, encoding_parser
 from kcluster.wire.records import Record
 from tests.cli.test_changes import answer
 from tests.client.secure_broker import SecureBroker

@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.cli import output, status
+from kcluster.cli.commands import status
+from kcluster.cli.framework import output
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.security import Security
 from tests.external.made_up import MadeUpKafka

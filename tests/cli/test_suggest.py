@@ -7,9 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import main, registry
-from kcluster.cli.elsewhere import DELETE, DELETING, EXAMPLES, NEEDED, SCRIPTS, VERBS, WORDS
-from kcluster.cli.suggest import Commands, unknown_command
+from kcluster.cli import main
+from kcluster.cli.framework import loader
+from kcluster.cli.framework.foreign_commands import (
+    DELETE,
+    DELETING,
+    EXAMPLES,
+    NEEDED,
+    SCRIPTS,
+    VERBS,
+    WORDS,
+)
+from kcluster.cli.framework.suggest import Commands, unknown_command
 from tests.cli.test_help import ALL, ROOT
 
 KNOWN = Commands(ROOT)
@@ -18,7 +27,7 @@ KNOWN = Commands(ROOT)
 @pytest.fixture(autouse=True)
 def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the same commands for all command lines, because it takes long to make them."""
-    monkeypatch.setattr(registry, "commands", lambda name="": ROOT)
+    monkeypatch.setattr(loader, "commands", lambda name="": ROOT)
 
 
 @pytest.mark.parametrize(

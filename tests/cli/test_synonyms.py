@@ -10,8 +10,9 @@ import pytest
 
 from kcluster.basics.command_hints import SYNONYMS
 from kcluster.basics.model import COORDINATOR
-from kcluster.cli import changes, main
-from kcluster.cli.options import process_ids
+from kcluster.cli import main
+from kcluster.cli.framework import changes
+from kcluster.cli.framework.options import process_ids
 from kcluster.errors import UsageError
 from tests.cli.test_help import ALL
 

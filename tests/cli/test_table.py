@@ -7,7 +7,7 @@ import io
 import pytest
 from rich.console import Console
 
-from kcluster.cli.output import make_table
+from kcluster.cli.framework.output import make_table
 
 
 def drawn(what: object, width: int) -> str:

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from kcluster.basics.command_hints import COMMANDS
-from kcluster.cli import ahead, main, output
-from kcluster.cli.options import broker_ids, milliseconds, settings
+from kcluster.cli import main
+from kcluster.cli.framework import output, prestart
+from kcluster.cli.framework.options import broker_ids, milliseconds, settings
 from kcluster.errors import UsageError
 
 
@@ -18,7 +19,7 @@ from kcluster.errors import UsageError
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # No command line in these tests gets to the point at which it needs a supervisor.
-    monkeypatch.setattr(ahead, "launch", lambda: None)
+    monkeypatch.setattr(prestart, "launch", lambda: None)
     return tmp_path / "home"
 
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli import registry
-from kcluster.cli.verdict import command_of
+from kcluster.cli.framework import loader
+from kcluster.cli.reports.verdict import command_of
 
-ROOT: Any = registry.commands()
+ROOT: Any = loader.commands()
 
 
 def context(line: str) -> Any:

@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from kcluster.cli import waiting
+from kcluster.cli.reports import waiting
 from kcluster.client.driver import LOGGER
 
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import main, why
+from kcluster.cli import main
+from kcluster.cli.commands import why
 from kcluster.core import traces as t
 from kcluster.processes.workdir import Workdir
 from kcluster.wire.events import to_line

@@ -15,7 +15,7 @@ from typing import Any
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from kcluster.cli import pasted_settings
+from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import ClientSettings
 from tests.client.authorities import Authority
 from tests.client.secure_broker import SecureBroker, running

@@ -9,7 +9,8 @@ import pytest
 from typer.testing import CliRunner
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli import group, kafka, offsets
+from kcluster.cli.commands import group, offsets
+from kcluster.cli.framework import kafka
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
 from tests.client.other_kafka import KAFKA_2_8, OtherKafka

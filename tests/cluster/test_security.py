@@ -11,8 +11,8 @@ import pytest
 from confluent_kafka import KafkaError, Producer
 
 from kcluster import Cluster
-from kcluster.cli import pasted_settings
 from kcluster.errors import ApiError, ArgumentError, UsageError
+from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import ClientSettings
 
 pytest_plugins = ["pytester"]

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from kcluster.cli import pasted_settings
 from kcluster.client import Admin
+from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import read_cluster
 from kcluster.wire.messages.describe_share_group_offsets import (

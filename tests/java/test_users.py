@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli import pasted_settings
+from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import read_cluster
 from tests.java import tools

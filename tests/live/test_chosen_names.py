@@ -12,7 +12,7 @@ import confluent_kafka
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli import changes
+from kcluster.cli.framework import changes
 from kcluster.client import Admin, Producer, ShareConsumer
 from kcluster.observe.held_back_texts import held_back_texts
 from tests.commands import kcluster

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.tools.chaos.judges.transactions import ABORTED

@@ -27,7 +27,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.processes.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient

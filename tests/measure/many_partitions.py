@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.client.connect import parse_bootstrap
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.cli.kill import line_of
+from kcluster.cli.commands.kill import line_of
 from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage

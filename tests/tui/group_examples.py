@@ -11,7 +11,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.tui.group_watch import FetchedGroups, GroupWatch
+from kcluster.tui.groups.watch import FetchedGroups, GroupWatch
 from tests.tui import examples
 
 SECONDS = 120

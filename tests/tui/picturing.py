@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kcluster.tui.app import Top
-from kcluster.tui.dialog import Dialog
 from kcluster.tui.frame import Frame
-from kcluster.tui.lines import Line
 from kcluster.tui.pages import BAR
 from kcluster.tui.view import View
+from kcluster.tui.widgets.dialog import Dialog
+from kcluster.tui.widgets.lines import Line
 
 GOLDEN = Path(__file__).parent / "golden"
 

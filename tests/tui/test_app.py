@@ -13,13 +13,13 @@ import pytest
 from kcluster.basics.model import COORDINATOR
 from kcluster.observe.watch import Update
 from kcluster.tui.app import LEAVE_RUNNING, STOP_CLUSTER, Top
-from kcluster.tui.canvas import Canvas
-from kcluster.tui.dialog import Dialog, Field, Form, Prompt, confirm
 from kcluster.tui.keys import KEYS
-from kcluster.tui.load_figures import LoadState
+from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.pages import BAR, load
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.view import View
+from kcluster.tui.widgets.canvas import Canvas
+from kcluster.tui.widgets.dialog import Dialog, Field, Form, Prompt, confirm
 from tests.tui import examples
 from tests.tui.picturing import picture, text_of
 

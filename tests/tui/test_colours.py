@@ -9,8 +9,8 @@ import pty
 
 import pytest
 
-from kcluster.tui.background import Background
-from kcluster.tui.colours import DARK, EITHER, LIGHT, Palette, fitting
+from kcluster.tui.terminal.background import Background
+from kcluster.tui.widgets.colours import DARK, EITHER, LIGHT, Palette, fitting
 
 DARK_TERMINALS = {
     "xterm": "#000000", "Windows Terminal": "#0c0c0c", "VS Code": "#1e1e1e", "Gruvbox": "#282828",

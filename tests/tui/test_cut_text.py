@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from kcluster.observe.watch import Update
-from kcluster.tui import keys, panels
+from kcluster.tui import keys
 from kcluster.tui.app import Top
-from kcluster.tui.event_panel import line_of
-from kcluster.tui.lines import plain
+from kcluster.tui.overview import panels
+from kcluster.tui.overview.event_panel import line_of
 from kcluster.tui.page import Page
 from kcluster.tui.pages import BAR
 from kcluster.tui.pages.help import TERMS, Help
@@ -17,6 +17,7 @@ from kcluster.tui.pages.overview import Overview
 from kcluster.tui.pages.partition import Partition
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain
 from tests.tui import examples
 
 LONG = "payments.settlement.requests.europe-west.v2"

@@ -23,13 +23,13 @@ from kcluster.observe.snapshot import (
     SupervisorStatus,
 )
 from kcluster.observe.watch import Update
-from kcluster.tui import topic_actions
 from kcluster.tui.actions import Action
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.client_actions import command_line
-from kcluster.tui.lines import plain, width_of
 from kcluster.tui.pages.topics import Topics
+from kcluster.tui.topics import actions
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain, width_of
 from tests.tui.examples import NOON_MS, event
 from tests.tui.test_pictures import assert_golden
 
@@ -183,8 +183,8 @@ def test_clients_also_try_brokers_that_answer_and_learn_all_addresses(
 
 
 def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() -> None:
-    assert topic_actions._deletes_more({}, {"retention.ms": "1"})
-    assert not topic_actions._deletes_more({}, {"max.message.bytes": "1"})
+    assert actions._deletes_more({}, {"retention.ms": "1"})
+    assert not actions._deletes_more({}, {"max.message.bytes": "1"})
 
 
 def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:

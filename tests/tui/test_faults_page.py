@@ -8,9 +8,9 @@ import pytest
 from kcluster.core import traces as t
 from kcluster.observe.watch import Update
 from kcluster.tui.app import Top
-from kcluster.tui.lines import plain
 from kcluster.tui.pages import faults
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain
 from kcluster.wire.faults import ActiveFault
 from tests.client.made_up_journal import MadeUpJournal
 from tests.tui import examples

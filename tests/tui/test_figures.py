@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tui import figures
+from kcluster.tui.widgets import figures
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from rich.text import Text
 
 from kcluster.tui.app import Top
 from kcluster.tui.first_picture import FirstPicture
-from kcluster.tui.terminal import ENTER_ALTERNATE_SCREEN
+from kcluster.tui.terminal.driver import ENTER_ALTERNATE_SCREEN
 from tests.tui import examples
 from tests.tui.picturing import text_of
 

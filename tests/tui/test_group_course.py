@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.tui.group_course import CELL_MS, Course, duration
+from kcluster.tui.groups.course import CELL_MS, Course, duration
 
 TP = TopicPartition("orders", 0)
 

@@ -11,17 +11,18 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import From, Place
-from kcluster.tui import group_actions, group_rows
 from kcluster.tui.app import Top
-from kcluster.tui.dialog import Form, Menu
 from kcluster.tui.frame import BROKERS_LINE
-from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_watch import FetchedGroups, GroupWatch
-from kcluster.tui.lines import plain, width_of
+from kcluster.tui.groups import actions
+from kcluster.tui.groups import rows as group_rows
+from kcluster.tui.groups.members import StartedMembers
+from kcluster.tui.groups.watch import FetchedGroups, GroupWatch
 from kcluster.tui.page import Page
 from kcluster.tui.pages.group import OneGroup
 from kcluster.tui.pages.groups import Groups
-from kcluster.tui.symbols import ASCII
+from kcluster.tui.widgets.dialog import Form, Menu
+from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.monitoring import ShareRange
 from tests.observe.test_shares import HELD, state
 from tests.tui import examples, group_examples
@@ -144,7 +145,7 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
     assert [row[4 if row[0] == "no" else 3] for row in rows_of(watch, "g")] == ["40", "40"]
     text = shown((80, 24), [], watch)
     assert "60 records were deleted before they were read: orders-0" in text
-    preview = group_actions.preview({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
+    preview = actions.preview({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
     assert preview[-1] == "40 records will be skipped"
 
 
@@ -253,7 +254,7 @@ def test_a_reset_is_computed_shown_and_asked_for_before_it_happens(
     monkeypatch.setattr(Top, "work", work)
     monkeypatch.setattr(Top, "do", lambda self, action: done.append(action.command))
     monkeypatch.setattr("kcluster.tui.view.View.admin", lambda *_: contextlib.nullcontext())
-    monkeypatch.setattr(group_actions, "new_offsets", compute)
+    monkeypatch.setattr(actions, "new_offsets", compute)
     choose = [*"/archive", "enter", "enter", "down", "m"]
     app = after([*choose, "s"])
     assert isinstance(app.dialog, Menu)
@@ -283,12 +284,10 @@ def test_a_wrong_position_is_explained_in_the_form() -> None:
 
 def test_a_question_lists_a_few_partitions_and_sums_up_the_others() -> None:
     orders = group_examples.partitions("orders", 12)
-    lines = group_actions.preview(dict.fromkeys(orders[1:], 100), dict.fromkeys(orders, 90), {})
+    lines = actions.preview(dict.fromkeys(orders[1:], 100), dict.fromkeys(orders, 90), {})
     assert lines[:2] == ["orders-0: no offset → 90", "orders-1: 100 → 90"]
     assert lines[8:] == ["and 4 other partitions", "110 records will be read again"]
-    assert (
-        group_actions.preview({orders[0]: 5}, {orders[0]: 9}, {})[1] == "4 records will be skipped"
-    )
+    assert actions.preview({orders[0]: 5}, {orders[0]: 9}, {})[1] == "4 records will be skipped"
 
 
 def test_a_group_is_deleted_after_a_question(monkeypatch: pytest.MonkeyPatch) -> None:

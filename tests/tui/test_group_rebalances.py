@@ -8,12 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.processes.journal import Journal
-from kcluster.tui import group_rebalances, page_sources
+from kcluster.tui import page_sources
 from kcluster.tui.app import Top
-from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.lines import plain, width_of
+from kcluster.tui.groups import rebalances
+from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.pages.group import OneGroup, RebalanceRows
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.wire.events import ClusterEvent
 from tests.core.coordinators.groups.playbook import Leave
 from tests.observe.test_rebalances import two_members
@@ -25,14 +26,14 @@ def test_the_journal_is_read_again_only_for_a_new_event_of_the_group(
 ) -> None:
     monkeypatch.setattr(page_sources, "READING_SHARE", 0)
     group, journal = two_members(), Journal(tmp_path, 1)
-    events, reader = group.journal.events, group_rebalances.group_journal("g")
+    events, reader = group.journal.events, rebalances.group_journal("g")
     journal.append(events)
     first, written = reader.get(tmp_path, events), len(events)
     group.play(Leave("b"))
     journal.append(events[written:])
     journal.close()
     assert reader.get(tmp_path, events[:written]) is first
-    newest = group_rebalances.history_rows(reader.get(tmp_path, events), 100)[0]
+    newest = rebalances.history_rows(reader.get(tmp_path, events), 100)[0]
     assert plain(newest).endswith("rebalance, not finished")
 
 

@@ -9,9 +9,9 @@ import pytest
 
 from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing
-from kcluster.tui import group_watch
-from kcluster.tui.group_course import Course
-from kcluster.tui.group_watch import FetchedGroups, GroupFeed
+from kcluster.tui.groups import watch as group_watch
+from kcluster.tui.groups.course import Course
+from kcluster.tui.groups.watch import FetchedGroups, GroupFeed
 from kcluster.tui.view import View
 from tests.tui import group_examples
 

@@ -7,8 +7,8 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import GroupMember
 from kcluster.observe.held_back import HeldBack
-from kcluster.tui.group_watch import GroupWatch
-from kcluster.tui.group_why import idle, why
+from kcluster.tui.groups.watch import GroupWatch
+from kcluster.tui.groups.why import idle, why
 from tests.tui.group_examples import Reading, group, member, partitions, watched
 
 ORDERS = partitions("orders", 4)

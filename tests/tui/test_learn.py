@@ -20,10 +20,10 @@ from kcluster.tools.learn.lesson import CheckedLesson
 from kcluster.tools.learn.progress import Progress
 from kcluster.tui.app import Top
 from kcluster.tui.lesson_text import end_lines, guess_lines, step_lines
-from kcluster.tui.lines import plain
 from kcluster.tui.pages import learn, load
-from kcluster.tui.symbols import UNICODE
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.symbols import UNICODE
 from kcluster.wire.events import ClusterEvent
 from tests.tui import examples
 from tests.tui.picturing import text_of

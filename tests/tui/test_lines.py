@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.tui.lines import (
+from kcluster.tui.widgets.lines import (
     Row,
     box,
     clean,
@@ -18,7 +18,7 @@ from kcluster.tui.lines import (
     to_width,
     width_of,
 )
-from kcluster.tui.symbols import UNICODE, to_ascii
+from kcluster.tui.widgets.symbols import UNICODE, to_ascii
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.tools.chaos.load.published import Figures, Finding, PublishedLoad, PublishedVerdict
 from kcluster.tui.app import LEAVE_RUNNING, Top
-from kcluster.tui.load_figures import LoadState, OtherLoads
+from kcluster.tui.overview.load_figures import LoadState, OtherLoads
 from tests.tui import examples
 from tests.tui.picturing import picture, text_of
 

@@ -9,8 +9,8 @@ from typing import BinaryIO
 
 import pytest
 
-from kcluster.tui import outbox
-from kcluster.tui.outbox import Outbox
+from kcluster.tui.terminal import outbox
+from kcluster.tui.terminal.outbox import Outbox
 
 MUCH = bytes(range(256)) * 1024
 """More than a pipe holds."""

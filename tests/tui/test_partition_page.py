@@ -7,10 +7,10 @@ import pytest
 
 from kcluster.observe.causes import Change, History
 from kcluster.observe.watch import Update
-from kcluster.tui.lines import Line
-from kcluster.tui.log_history import Cut, LogHistory
-from kcluster.tui.partition_files import PartitionData, PartitionFiles
+from kcluster.tui.partitions.files import PartitionData, PartitionFiles
+from kcluster.tui.partitions.log_history import Cut, LogHistory
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import Line
 from tests.tui import examples, logs
 from tests.tui.examples import NOON_MS
 from tests.tui.picturing import picture

@@ -8,10 +8,10 @@ import pytest
 
 from kcluster.core import traces as t
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.lines import plain, width_of
-from kcluster.tui.log_history import NOTHING, Compacted, Cut, LogHistory, log_history
-from kcluster.tui.partition_picture import partition_picture, unequal_records
-from kcluster.tui.symbols import ASCII, UNICODE, Symbols
+from kcluster.tui.partitions.log_history import NOTHING, Compacted, Cut, LogHistory, log_history
+from kcluster.tui.partitions.picture import partition_picture, unequal_records
+from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
 from tests.client.made_up_journal import MadeUpJournal
 from tests.tui import logs
 from tests.tui.test_pictures import assert_golden

@@ -5,8 +5,8 @@ import pytest
 
 from kcluster.observe.causes import Change, History
 from kcluster.observe.leaderships import Leadership
-from kcluster.tui.lines import plain, width_of
-from kcluster.tui.partition_why import CHANGES_MAX, change_rows, leader_text
+from kcluster.tui.partitions.why import CHANGES_MAX, change_rows, leader_text
+from kcluster.tui.widgets.lines import plain, width_of
 from tests.tui import logs
 from tests.tui.examples import NOON_MS
 

@@ -15,9 +15,9 @@ import pytest
 
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.watch import Update
-from kcluster.tui.lines import plain, width_of
-from kcluster.tui.symbols import ASCII
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.faults import ActiveFault
 from tests.tui import examples
 from tests.tui.picturing import GOLDEN, draw, picture

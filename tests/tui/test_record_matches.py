@@ -7,10 +7,10 @@ import random
 import msgspec
 import pytest
 
-from kcluster.tui import record_matches
-from kcluster.tui.record_matches import RecordMatches
-from kcluster.tui.record_reading import ABORTED, OPEN, read_ranges
-from kcluster.tui.record_window import extents
+from kcluster.tui.records import matches as record_matches
+from kcluster.tui.records.matches import RecordMatches
+from kcluster.tui.records.reading import ABORTED, OPEN, read_ranges
+from kcluster.tui.records.window import extents
 from kcluster.wire.record_search import Search
 from kcluster.wire.records import Record
 from tests.tui import examples

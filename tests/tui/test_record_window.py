@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kcluster.tui import record_window
-from kcluster.tui.record_reading import ABORTED, MARKER, OPEN, read_ranges
-from kcluster.tui.record_window import CLOSE, READ_ROWS, RecordWindow, extents
+from kcluster.tui.records import window
+from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, read_ranges
+from kcluster.tui.records.window import CLOSE, READ_ROWS, RecordWindow, extents
 from kcluster.wire.records import Record
 from tests.tui import examples
 from tests.tui.made_up_topic import Topic
@@ -30,7 +30,7 @@ class Reader:
         self.catch_up()
 
     @property
-    def logs(self) -> dict[int, record_window.Extent]:
+    def logs(self) -> dict[int, window.Extent]:
         empty = examples.snapshot()
         return extents(msgspec.structs.replace(empty, partitions=self.topic.statuses("t")), "t")
 
@@ -92,7 +92,7 @@ def test_moving_up_reaches_the_oldest_record_without_a_gap() -> None:
     while reader.cursor != (0, 0):
         reader.move(-60)
         seen |= set(reader.rows)
-        assert len(reader.rows) <= record_window.ROWS_MAX
+        assert len(reader.rows) <= window.ROWS_MAX
     assert len(seen) == 3_000
     assert reader.window.older(reader.logs) == 0
     for _ in range(60):
@@ -187,10 +187,10 @@ def test_offsets_without_records_do_not_stop_the_window() -> None:
 def test_every_partition_is_shown_without_gaps_wherever_one_moves(seed: int, count: int) -> None:
     chance = random.Random(seed)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(record_window, "ROWS_MAX", 60)
-        patch.setattr(record_window, "CLOSE", 10)
-        patch.setattr(record_window, "READ_ROWS", 16)
-        patch.setattr(record_window, "FLOOD_ROWS", 30)
+        patch.setattr(window, "ROWS_MAX", 60)
+        patch.setattr(window, "CLOSE", 10)
+        patch.setattr(window, "READ_ROWS", 16)
+        patch.setattr(window, "FLOOD_ROWS", 30)
         topic = Topic(count)
         reader = Reader(topic)
         for _ in range(30):

@@ -7,9 +7,9 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.core.log.segment import LOG, file_name
 from kcluster.observe.snapshot import ReplicaStatus
-from kcluster.tui import segment_files
-from kcluster.tui.lines import plain
-from kcluster.tui.segment_files import stored, table
+from kcluster.tui.partitions import segment_files
+from kcluster.tui.partitions.segment_files import stored, table
+from kcluster.tui.widgets.lines import plain
 from kcluster.wire.records import Record, build_batch
 
 TP = TopicPartition("orders", 0)

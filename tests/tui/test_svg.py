@@ -10,8 +10,8 @@ from xml.etree import ElementTree
 import pytest
 
 from kcluster.tui.app import Top
-from kcluster.tui.colours import DARK, LIGHT
-from kcluster.tui.svg import WIDTH, svg
+from kcluster.tui.terminal.svg import WIDTH, svg
+from kcluster.tui.widgets.colours import DARK, LIGHT
 from tests.tui import examples
 from tests.tui.picturing import draw
 

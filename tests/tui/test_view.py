@@ -13,15 +13,15 @@ from kcluster.tools.chaos.load import published
 from kcluster.tools.chaos.load.published import Figures
 from kcluster.tools.chaos.reports import report
 from kcluster.tui import actions
-from kcluster.tui.event_panel import command, folded
-from kcluster.tui.history import Traffic
 from kcluster.tui.keys import KEYS, brief
-from kcluster.tui.lines import plain
-from kcluster.tui.load_figures import LoadState
-from kcluster.tui.matrix import segments
-from kcluster.tui.partition_rows import PartitionRows, worst_lag
-from kcluster.tui.symbols import UNICODE
+from kcluster.tui.overview.event_panel import command, folded
+from kcluster.tui.overview.history import Traffic
+from kcluster.tui.overview.load_figures import LoadState
+from kcluster.tui.overview.matrix import segments
+from kcluster.tui.overview.partition_rows import PartitionRows, worst_lag
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.symbols import UNICODE
 from kcluster.wire import control as c
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.monitoring import Counters

@@ -15,7 +15,7 @@ import psutil
 import pytest
 from aiohttp import ClientSession, ClientWebSocketResponse, WSMsgType, WSServerHandshakeError
 
-from kcluster.cli import top_web
+from kcluster.cli.commands import top_web
 from kcluster.errors import UsageError
 from kcluster.tui.web import server, tab
 

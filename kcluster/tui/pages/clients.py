@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from kcluster.observe.clients import connected_clients
 from kcluster.tui.keys import FILTER
-from kcluster.tui.lines import Line, Row, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
 from kcluster.tui.page_sources import PageConnections
+from kcluster.tui.widgets.lines import Line, Row, clean, left, right, width_of
 from kcluster.wire.monitoring import ClientConnection
 
 CONNECTIONS, BROKERS = 5, 10

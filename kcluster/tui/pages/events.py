@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kcluster.tui.event_panel import line_of
 from kcluster.tui.keys import FILTER
-from kcluster.tui.lines import Line
 from kcluster.tui.list_page import ListPage
+from kcluster.tui.overview.event_panel import line_of
+from kcluster.tui.widgets.lines import Line
 from kcluster.wire.events import ClusterEvent
 
 

@@ -6,14 +6,15 @@ from collections.abc import Hashable, Sequence
 
 from kcluster.observe.outage_texts import facts, sentence, subject
 from kcluster.observe.outages import Outage
-from kcluster.tui import actions, figures
+from kcluster.tui import actions
 from kcluster.tui.keys import FILTER, Key
-from kcluster.tui.lines import Line, Row, box, clean
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
 from kcluster.tui.pages.events import Events
-from kcluster.tui.partition_why import wrapped
+from kcluster.tui.partitions.why import wrapped
 from kcluster.tui.view import View
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, Row, box, clean
 from kcluster.wire.events import ClusterEvent
 from kcluster.wire.faults import ActiveFault
 

@@ -10,18 +10,20 @@ from pathlib import Path
 
 from kcluster.observe.rebalances import GroupHistory, is_about
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui import group_actions, group_rows, keys
-from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_rebalances import event_rows, group_journal, history_rows
-from kcluster.tui.group_rows import GroupRow
-from kcluster.tui.group_watch import FetchedGroups, GroupFeed, GroupWatch, WatchedGroup
-from kcluster.tui.group_why import name
+from kcluster.tui import keys
+from kcluster.tui.groups import actions
+from kcluster.tui.groups import rows as group_rows
+from kcluster.tui.groups.members import StartedMembers
+from kcluster.tui.groups.rebalances import event_rows, group_journal, history_rows
+from kcluster.tui.groups.rows import GroupRow
+from kcluster.tui.groups.watch import FetchedGroups, GroupFeed, GroupWatch, WatchedGroup
+from kcluster.tui.groups.why import name
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import Line, box, clean
 from kcluster.tui.list_page import ListPage, R
 from kcluster.tui.page import Host
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import Line, box, clean
 
 TALL_FROM, TALL = 30, 5
 """From which height of the page the graph is higher than a line, and how high."""
@@ -136,11 +138,11 @@ class GroupPage(ListPage[R]):
         return before != state
 
     def on_add(self) -> None:
-        group_actions.add_member(self.host, self.members, self.group)
+        actions.add_member(self.host, self.members, self.group)
 
     def on_delete(self) -> None:
         if (group := self.group) is not None:
-            group_actions.delete(self.host, group)
+            actions.delete(self.host, group)
 
 
 class OneGroup(GroupPage[GroupRow]):
@@ -248,13 +250,13 @@ class OneGroup(GroupPage[GroupRow]):
     def on_reset(self) -> None:
         row = self.chosen()
         if self.group is not None:
-            group_actions.reset(self.host, self.group, row.tp if row is not None else None)
+            actions.reset(self.host, self.group, row.tp if row is not None else None)
 
     def on_end(self) -> None:
         row = self.chosen()
         if self.group is not None:
             member = row.member if row is not None else None
-            group_actions.end_member(self.host, self.members, self.group, member)
+            actions.end_member(self.host, self.members, self.group, member)
 
     def on_why(self) -> None:
         self.host.open(Rebalances(self.host, self._rebalances, is_shared=self._is_shared))

@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 
 from kcluster.basics.command_hints import typed
-from kcluster.tui import figures, group_actions, group_rows, keys
-from kcluster.tui.group_course import CELL_MS
-from kcluster.tui.group_members import StartedMembers
-from kcluster.tui.group_watch import GroupWatch, WatchedGroup
-from kcluster.tui.group_why import why
-from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
+from kcluster.tui import keys
+from kcluster.tui.groups import actions
+from kcluster.tui.groups import rows as group_rows
+from kcluster.tui.groups.course import CELL_MS
+from kcluster.tui.groups.members import StartedMembers
+from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
+from kcluster.tui.groups.why import why
 from kcluster.tui.page import Host
 from kcluster.tui.pages.group import GROUP_KEYS, GroupPage, OneGroup
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, Row, box, clean, left, right, width_of
 
 STATE, MEMBERS, LAG, RATE, OUTLOOK = 11, 5, 7, 8, 14
 """The widths of the columns besides the name and the graph."""
@@ -148,8 +151,8 @@ class Groups(GroupPage[WatchedGroup]):
 
     def on_reset(self) -> None:
         if (group := self.chosen()) is not None:
-            group_actions.reset(self.host, group)
+            actions.reset(self.host, group)
 
     def on_end(self) -> None:
         if (group := self.chosen()) is not None:
-            group_actions.end_member(self.host, self.members, group, None)
+            actions.end_member(self.host, self.members, group, None)

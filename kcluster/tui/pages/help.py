@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.tui import keys
-from kcluster.tui.lines import Line, labelled
+from kcluster.tui.overview.panels import unknown_texts
 from kcluster.tui.page import Host, Page
-from kcluster.tui.panels import unknown_texts
-from kcluster.tui.partition_why import wrapped
+from kcluster.tui.partitions.why import wrapped
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.widgets.lines import Line, labelled
 
 TERMS = (
     ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),

@@ -20,8 +20,6 @@ from kcluster.tools.learn.conditions import Did, Printed
 from kcluster.tools.learn.course import Course, Noticed, OpenLesson
 from kcluster.tools.learn.files import read_all, shipped
 from kcluster.tools.learn.lesson import CheckedLesson
-from kcluster.tui.dialog import confirm
-from kcluster.tui.event_panel import command, event_panel
 from kcluster.tui.keys import Key
 from kcluster.tui.lesson_text import (
     DONE,
@@ -33,10 +31,12 @@ from kcluster.tui.lesson_text import (
     output_lines,
     step_lines,
 )
-from kcluster.tui.lines import EMPTY, Line, Row, box, clean, cut, fit, left
 from kcluster.tui.list_page import ListPage
+from kcluster.tui.overview.event_panel import command, event_panel
 from kcluster.tui.page import Host
 from kcluster.tui.view import Done
+from kcluster.tui.widgets.dialog import confirm
+from kcluster.tui.widgets.lines import EMPTY, Line, Row, box, clean, cut, fit, left
 
 GROUPS_S: Final = 1.0
 """How often groups are described while a lesson is about them."""

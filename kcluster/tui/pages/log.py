@@ -5,10 +5,10 @@ from __future__ import annotations
 from rich.cells import chop_cells
 
 from kcluster.processes.workdir import locate, process_name
-from kcluster.tui import figures
-from kcluster.tui.lines import Line, clean, labelled
 from kcluster.tui.page import Host
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, clean, labelled
 
 LOG_BYTES = 128 << 10
 """The page shows this many bytes from the end of the file."""

@@ -7,15 +7,15 @@ from collections.abc import Callable, Sequence
 
 from kcluster.basics.model import counted
 from kcluster.tui import keys
-from kcluster.tui.dialog import Prompt
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import Line, Row, clean, width_of
 from kcluster.tui.page import Host
-from kcluster.tui.record_list import COPY, DENIED, FORMAT, RecordList
-from kcluster.tui.record_matches import RecordMatches
-from kcluster.tui.record_reading import EXCERPT_BYTES, Part, Seen
-from kcluster.tui.record_text import BYTES, TEXT
-from kcluster.tui.record_window import CLOSE, LATEST_MS, ROWS_MAX, Read
+from kcluster.tui.records.list import COPY, DENIED, FORMAT, RecordList
+from kcluster.tui.records.matches import RecordMatches
+from kcluster.tui.records.reading import EXCERPT_BYTES, Part, Seen
+from kcluster.tui.records.text import BYTES, TEXT
+from kcluster.tui.records.window import CLOSE, LATEST_MS, ROWS_MAX, Read
+from kcluster.tui.widgets.dialog import Prompt
+from kcluster.tui.widgets.lines import Line, Row, clean, width_of
 from kcluster.wire.record_search import Search
 
 SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")

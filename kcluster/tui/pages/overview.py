@@ -7,17 +7,18 @@ from typing import NamedTuple
 from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.chaos.load.published import PublishedLoad, loads_of
-from kcluster.tui import brokers, keys, panels
-from kcluster.tui.dialog import filter_prompt
-from kcluster.tui.event_panel import event_panel
+from kcluster.tui import keys
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import Line, Row, box
-from kcluster.tui.matrix import matrix, row_at, shown_rows
+from kcluster.tui.overview import brokers, panels
+from kcluster.tui.overview.event_panel import event_panel
+from kcluster.tui.overview.matrix import matrix, row_at, shown_rows
+from kcluster.tui.overview.partition_rows import PartitionRows
 from kcluster.tui.page import Host, Page
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.faults import OutageEvents, outage_line
-from kcluster.tui.partition_rows import PartitionRows
 from kcluster.tui.view import View, next_of
+from kcluster.tui.widgets.dialog import filter_prompt
+from kcluster.tui.widgets.lines import Line, Row, box
 
 EVENTS_MORE = 6
 

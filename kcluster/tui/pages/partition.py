@@ -13,15 +13,15 @@ from kcluster.basics.model import TopicPartition
 from kcluster.observe.causes import History
 from kcluster.observe.held_back_texts import command, held_back_text
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tui import figures
-from kcluster.tui.event_panel import STYLES
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import EMPTY, Line, clean, labelled
+from kcluster.tui.overview.event_panel import STYLES
 from kcluster.tui.page import Host, Page
-from kcluster.tui.partition_files import PartitionData, PartitionFiles
-from kcluster.tui.partition_picture import ROLES, partition_picture, unequal_records
-from kcluster.tui.partition_why import change_rows, leader_text, wrapped
+from kcluster.tui.partitions.files import PartitionData, PartitionFiles
+from kcluster.tui.partitions.picture import ROLES, partition_picture, unequal_records
+from kcluster.tui.partitions.why import change_rows, leader_text, wrapped
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled
 
 STEADY_MS: Final = 10_000
 """The picture keeps the scale that it needed at some time in this period."""

@@ -10,16 +10,16 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.observe.files.record_json import json_line
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
-from kcluster.tui import figures
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import EMPTY, Line, clean
 from kcluster.tui.page import Host
-from kcluster.tui.record_reading import MARKER, Decode, Range, Seen, marker_text, read_ranges
-from kcluster.tui.record_text import FORMAT_NAMES, FORMATS, TEXT, in_lines, key_and_value
+from kcluster.tui.records.reading import MARKER, Decode, Range, Seen, marker_text, read_ranges
+from kcluster.tui.records.text import FORMAT_NAMES, FORMATS, TEXT, in_lines, key_and_value
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import EMPTY, Line, clean
 
 if TYPE_CHECKING:
-    from kcluster.tui.record_decoding import Decoding
+    from kcluster.tui.records.decoding import Decoding
 
 READ_MS: Final = 10_000
 
@@ -154,7 +154,7 @@ def decoding(host: Host) -> Decoding | None:
     """Return the decoder for a page, or None if there is no schema registry."""
     if host.view.registry is None:
         return None
-    from kcluster.tui.record_decoding import Decoding  # noqa: PLC0415 - only needed with a registry
+    from kcluster.tui.records.decoding import Decoding  # noqa: PLC0415 - only needed with a registry
 
     return Decoding(host.view.registry)
 

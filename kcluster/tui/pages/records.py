@@ -9,19 +9,17 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.positions import position
 from kcluster.client_core.places import From, Place
 from kcluster.errors import UsageError
-from kcluster.tui import figures, topic_actions
-from kcluster.tui.dialog import Prompt
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import clean
 from kcluster.tui.page import Host
 from kcluster.tui.pages.matches import SEARCH, Matches, search_prompt
 from kcluster.tui.pages.record import Record
-from kcluster.tui.record_list import COPY, DENIED, FORMAT, READ_MS, RecordList
-from kcluster.tui.record_reading import Part, Seen
-from kcluster.tui.record_window import (
-    Read,
-    RecordWindow,
-)
+from kcluster.tui.records.list import COPY, DENIED, FORMAT, READ_MS, RecordList
+from kcluster.tui.records.reading import Part, Seen
+from kcluster.tui.records.window import Read, RecordWindow
+from kcluster.tui.topics import actions
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.dialog import Prompt
+from kcluster.tui.widgets.lines import clean
 
 FAR: Final = 10**9
 """The number of rows by which the keys Home and End move."""
@@ -213,4 +211,4 @@ class Records(RecordList):
     def on_write(self) -> None:
         seen = self.chosen()
         key = seen.record.key if seen is not None and not seen.is_cut else None
-        topic_actions.write(self.host, self._topic, key, self._partition)
+        actions.write(self.host, self._topic, key, self._partition)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from kcluster.tui.lines import Line, clean
 from kcluster.tui.page import Host
-from kcluster.tui.record_text import AUTO, in_lines
+from kcluster.tui.records.text import AUTO, in_lines
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.widgets.lines import Line, clean
 
 if TYPE_CHECKING:
     from kcluster.registry.client import Entry

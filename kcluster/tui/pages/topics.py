@@ -8,15 +8,17 @@ from typing import Any, NamedTuple
 
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
-from kcluster.tui import figures, keys, topic_actions
+from kcluster.tui import keys
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import Line, Row, box, clean, left, right, width_of
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.pages.schemas import Schemas, subjects_of
-from kcluster.tui.topic_figures import RETENTION, TopicFigures, leader_of, topic_figures
+from kcluster.tui.topics import actions
+from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of, topic_figures
 from kcluster.tui.view import next_of
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, Row, box, clean, left, right, width_of
 
 DEFAULTS_MS = 5_000
 """Timeout of the request for the settings that topics take from the brokers."""
@@ -255,27 +257,27 @@ class Topics(ListPage[TopicFigures]):
         def created(name: str) -> None:
             self.cursor = name
 
-        topic_actions.create(self.host, created)
+        actions.create(self.host, created)
 
     def on_write(self) -> None:
         if (topic := self.chosen()) is not None:
-            topic_actions.write(self.host, topic.name)
+            actions.write(self.host, topic.name)
 
     def on_change(self) -> None:
         if (topic := self.chosen()) is not None:
-            topic_actions.change(self.host, topic, self._defaults)
+            actions.change(self.host, topic, self._defaults)
 
     def on_trim(self) -> None:
         if (topic := self.chosen()) is not None:
-            topic_actions.trim(self.host, topic)
+            actions.trim(self.host, topic)
 
     def on_delete(self) -> None:
         if (topic := self.chosen()) is not None:
-            topic_actions.delete(self.host, topic)
+            actions.delete(self.host, topic)
 
     def on_clean_up(self) -> None:
         if (topic := self.chosen()) is not None:
-            topic_actions.clean_up_now(self.host, topic)
+            actions.clean_up_now(self.host, topic)
 
     def on_order(self) -> None:
         self.order = next_of(list(ORDERS), self.order)

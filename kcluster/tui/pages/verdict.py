@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from kcluster.tui import panels
 from kcluster.tui.keys import Key
-from kcluster.tui.lines import EMPTY, Line, clean
+from kcluster.tui.overview import panels
 from kcluster.tui.page import Host
-from kcluster.tui.partition_why import wrapped
+from kcluster.tui.partitions.why import wrapped
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.widgets.lines import EMPTY, Line, clean
 
 FINDINGS_MAX = 20
 """How many findings are shown: those with the most records. The report has all of them."""

@@ -25,7 +25,7 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from kcluster.tui.ending import Ending
+from kcluster.tui.terminal.ending import Ending
 from kcluster.tui.web import tab
 from kcluster.world.host_header import is_own_host
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import confluent_kafka
 import psutil
 
-from kcluster.cli.verdict import exit_code
+from kcluster.cli.reports.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.wire import control as c

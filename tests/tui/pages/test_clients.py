@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from kcluster.tui.app import Top
-from kcluster.tui.lines import plain
 from kcluster.tui.pages.clients import Clients
+from kcluster.tui.widgets.lines import plain
 from kcluster.wire.monitoring import ClientConnection
 from tests.tui import examples
 from tests.tui.picturing import text_of

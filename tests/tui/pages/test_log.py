@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kcluster.tui.app import Top
-from kcluster.tui.lines import plain
 from kcluster.tui.pages.log import Log
+from kcluster.tui.widgets.lines import plain
 from tests.tui import examples
 
 

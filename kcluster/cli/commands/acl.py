@@ -1,0 +1,348 @@
+"""`kcluster acl ...`: say what users may do, with the words of `kafka-acls`."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from typing import Annotated, Any
+
+import typer
+
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import printable
+from kcluster.cli.commands import acl_rules
+from kcluster.cli.commands.acl_rules import Chosen, word
+from kcluster.cli.framework import output
+from kcluster.cli.framework.kafka import admin_of, refusal, refusing, where
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+)
+from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.client.admin import Admin
+from kcluster.client_core.security_operations import try_create_acls
+from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
+from kcluster.errors import ApiError, ErrorCode, InvalidInput
+from kcluster.wire.acl import (
+    EVERYBODY,
+    EVERYTHING,
+    USER_PREFIX,
+    Acl,
+    AclFilter,
+    Operation,
+    Pattern,
+    Permission,
+    Resource,
+)
+
+app = typer.Typer(
+    name="acl",
+    help="""Allow and deny users to do something.
+
+ACLs hold in a cluster that was started with --acls. There, users may only do what an ACL allows
+them, except for the super user admin. A denial counts more than a permission. Without sign-in,
+every client is the user ANONYMOUS.
+""",
+    no_args_is_help=True,
+)
+
+
+class PatternType(enum.StrEnum):
+    LITERAL = "literal"
+    PREFIXED = "prefixed"
+
+
+class PatternFilter(enum.StrEnum):
+    LITERAL = "literal"
+    PREFIXED = "prefixed"
+    MATCH = "match"
+    ANY = "any"
+
+
+def _names(usage: str, help: str) -> Any:
+    return shared(usage, f"{help} Can be repeated.")
+
+
+Names = list[str] | None
+Principals = Annotated[Names, _names("--principal User:NAME", "Only ACLs of this user.")]
+Topics = Annotated[Names, _names("--topic NAME", "Name of a topic; '*' for all.")]
+Groups = Annotated[Names, _names("--group NAME", "Name of a consumer group.")]
+TransactionalIds = Annotated[Names, _names("--transactional-id ID", "A transactional id.")]
+KafkaCluster = Annotated[
+    bool, shared("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
+]
+Allowed = Annotated[
+    Names, _names("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
+]
+Denied = Annotated[Names, _names("--deny-principal User:NAME", "Whom to deny it; User:* for all.")]
+AllowedHosts = Annotated[Names, _names("--allow-host ADDRESS", "Allow it only from this address.")]
+DeniedHosts = Annotated[Names, _names("--deny-host ADDRESS", "Deny it only from this address.")]
+Operations = Annotated[
+    Names, _names("--operation NAME", "read, write, create, describe, ...; all without it.")
+]
+Patterns = Annotated[
+    PatternFilter,
+    shared("--resource-pattern-type", "match: all ACLs that apply to a resource with such a name."),
+]
+
+
+def _chosen(context: typer.Context) -> Chosen:
+    """Collect the options of `add`, `ls` or `rm`, which have the same names in all three."""
+
+    def given(option: str) -> Sequence[str]:
+        return context.params.get(option) or ()
+
+    return Chosen(
+        given("topic"),
+        given("group"),
+        given("transactional_id"),
+        context.params["kafka_cluster"],
+        Pattern[context.params["resource_pattern_type"].name],
+        given("allow_principal"),
+        given("deny_principal"),
+        given("allow_host"),
+        given("deny_host"),
+        given("operation"),
+    )
+
+
+@app.command()
+def add(
+    context: typer.Context,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    allow_principal: Allowed = None,
+    deny_principal: Denied = None,
+    operation: Operations = None,
+    producer: bool = flag("--producer", "Allow what a producer needs for --topic."),
+    consumer: bool = flag("--consumer", "Allow what a consumer needs for --topic and --group."),
+    idempotent: bool = flag("--idempotent", "With --producer: allow idempotent writes to all."),
+    topic: Topics = None,
+    group: Groups = None,
+    transactional_id: TransactionalIds = None,
+    kafka_cluster: KafkaCluster = False,
+    resource_pattern_type: PatternType = option(
+        "--resource-pattern-type",
+        "prefixed: for all names that begin like this.",
+        PatternType.LITERAL,
+    ),
+    allow_host: AllowedHosts = None,
+    deny_host: DeniedHosts = None,
+) -> None:
+    """Allow users to do something, or deny it.
+
+    \b
+    kcluster acl add --allow-principal User:alice --producer --topic orders
+    kcluster acl add --allow-principal User:alice --consumer --topic orders --group billing
+    kcluster acl add --deny-principal User:bob --operation write --topic '*'
+    """
+    chosen = _chosen(context)
+    if not (producer or consumer):
+        rules = acl_rules.rules(chosen)
+    else:
+        if chosen.operations or chosen.denied or chosen.denied_hosts:
+            raise InvalidInput(
+                "--producer and --consumer only allow something",
+                "they say themselves for which operations, and deny nothing",
+                acl_rules.CONSUMER,
+            )
+        rules = acl_rules.producer_rules(chosen, is_idempotent=idempotent) if producer else []
+        rules += acl_rules.consumer_rules(chosen) if consumer else []
+    with admin_of(cluster, bootstrap) as admin:
+        _create(admin, list(dict.fromkeys(rules)), where(cluster, bootstrap))
+    for warning in acl_rules.host_warnings(rules):
+        output.note(f"warning: {warning}")
+
+
+def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
+    errors = admin.do(try_create_acls(rules))
+    for rule in rules:
+        if error := errors.get(rule):
+            # A cluster with the most ACLs responds with the same code as for an invalid ACL.
+            is_invalid = error.code is ErrorCode.INVALID_REQUEST
+            is_full = is_invalid and len(admin.describe_acls()) >= LIMITS.acls
+            hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
+            raise refusal(f"the ACL was not created: {_sentence(rule)}", error, hint)
+        output.tick(_sentence(rule))
+
+
+@app.command()
+def ls(
+    context: typer.Context,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    principal: Principals = None,
+    topic: Topics = None,
+    group: Groups = None,
+    transactional_id: TransactionalIds = None,
+    kafka_cluster: KafkaCluster = False,
+    resource_pattern_type: Patterns = PatternFilter.MATCH,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """List ACLs: all, or those for some resources or users.
+
+    \b
+    kcluster acl ls --topic orders
+    """
+    chosen = _chosen(context)
+    users = {acl_rules.principal(name) for name in principal or ()}
+    with admin_of(cluster, bootstrap) as admin:
+        found = {
+            acl
+            for matching in acl_rules.filters(chosen)
+            for acl in _described(admin, matching, where(cluster, bootstrap))
+            if not users or acl.principal in users
+        }
+    rows = sorted(found)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "acls": [_fields(acl) for acl in rows]})
+    elif rows:
+        columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
+        output.table(columns, [list(_fields(acl).values()) for acl in rows])
+    else:
+        output.note(f"no ACLs; create one with {acl_rules.ADD}")
+
+
+def _fields(acl: Acl) -> dict[str, str]:
+    return {
+        "resource_type": word(acl.resource),
+        "name": acl.name,
+        "pattern_type": word(acl.pattern),
+        "principal": acl.principal,
+        "host": acl.host,
+        "permission": word(acl.permission),
+        "operation": word(acl.operation),
+    }
+
+
+def _described(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
+    with refusing("the ACLs could not be read", f"kcluster topic ls{at}"):
+        return admin.describe_acls(matching)
+
+
+@app.command()
+def rm(
+    context: typer.Context,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    allow_principal: Allowed = None,
+    deny_principal: Denied = None,
+    operation: Operations = None,
+    topic: Topics = None,
+    group: Groups = None,
+    transactional_id: TransactionalIds = None,
+    kafka_cluster: KafkaCluster = False,
+    resource_pattern_type: Patterns = PatternFilter.LITERAL,
+    allow_host: AllowedHosts = None,
+    deny_host: DeniedHosts = None,
+) -> None:
+    """Remove the ACLs that the options describe, and print them.
+
+    At least one resource or user is required. What is not given may have any value. Unlike
+    kafka-acls --remove, this removes the ACLs of all operations and hosts unless some are named.
+
+    \b
+    kcluster acl rm --allow-principal User:alice --topic orders
+    """
+    chosen = _chosen(context)
+    if not (chosen.resources or chosen.allowed or chosen.denied):
+        raise InvalidInput(
+            "nothing is named whose ACLs are to be removed",
+            "a resource or a user is required",
+            "kcluster acl rm --help",
+        )
+    hint = f"kcluster acl ls{where(cluster, bootstrap)}"
+    with admin_of(cluster, bootstrap) as admin, refusing("the ACLs were not removed", hint):
+        removed = admin.delete_acls(acl_rules.filters(chosen))
+    for acl in removed:
+        output.tick(f"removed: {_sentence(acl)}")
+    if not removed:
+        output.note(f"no ACL matches; see {hint}")
+
+
+@app.command()
+def why(
+    who: str = argument("USER", "Name of the user."),
+    operation: str = argument("OPERATION", "read, write, ..."),
+    resource: str = argument(
+        "RESOURCE",
+        "A topic, group:NAME, transactional-id:ID, or cluster. A topic with such a name is"
+        " written as topic:NAME.",
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    host: str = option("--host ADDRESS", "From which address the user connects.", "127.0.0.1"),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Say whether a user may do something, and which ACL decides.
+
+    \b
+    kcluster acl why alice write orders
+    """
+    user = acl_rules.principal(who).removeprefix(USER_PREFIX)
+    client = Client(user, acl_rules.address(host, "--host") if ":" in host else host)
+    wanted = acl_rules.operation_of(operation)
+    kind, name = acl_rules.resource_of(resource)
+    at = where(cluster, bootstrap)
+    acls = Acls()
+    with admin_of(cluster, bootstrap) as admin:
+        for acl in _described(admin, AclFilter(kind), at):
+            acls.add(acl)
+        authorizer = _authorizer(admin)
+    verdict = authorizer.decide(acls, client, wanted, kind, name)
+    if output_format is Format.JSON:
+        output.json(
+            {
+                "schema": 1,
+                "allowed": verdict.is_allowed,
+                "acl": None if verdict.acl is None else _fields(verdict.acl),
+                "reason": _reason(verdict, client),
+            }
+        )
+        return
+    may = "may" if verdict.is_allowed else "may not"
+    subject = "the cluster" if kind == Resource.CLUSTER else f"{word(kind)} {name}"
+    output.line(f"{client.user} {may} {word(wanted)} {subject}: {_reason(verdict, client)}")
+
+
+def _authorizer(admin: Admin) -> Authorizer:
+    """An authorizer with the settings of a broker, or with their defaults if this user may not read
+    them."""
+    values = {}
+    try:
+        values = {each.name: each.value for each in admin.configs(str(admin.ids()[0]), "broker")}
+    except ApiError as error:
+        if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            raise
+    allows_everyone = values.get("allow.everyone.if.no.acl.found") or ""
+    return Authorizer(values.get("super.users") or "", allows_everyone.lower() == "true")
+
+
+def _reason(verdict: Verdict, client: Client) -> str:
+    if verdict.is_super_user:
+        return f"{client.user} is a super user"
+    if verdict.acl is not None:
+        return f'the ACL "{_sentence(verdict.acl)}" decides'
+    if verdict.has_acls:
+        return "no ACL allows it"
+    decides = "allow.everyone.if.no.acl.found"
+    return f"no ACL is about this resource, and {decides} is {str(verdict.is_allowed).lower()}"
+
+
+def _sentence(acl: Acl) -> str:
+    """`User:alice may read topic orders`."""
+    who = "everybody" if acl.principal == EVERYBODY else acl.principal
+    may = "may" if acl.permission == Permission.ALLOW else "may not"
+    what = "do anything with" if acl.operation == Operation.ALL else word(acl.operation)
+    about = f"{word(acl.resource)} {acl.name}"
+    if acl.resource == Resource.CLUSTER:
+        about = "the cluster"
+    elif acl.is_about_all:
+        about = f"any {word(acl.resource)}"
+    elif acl.pattern == Pattern.PREFIXED:
+        about = f"any {word(acl.resource)} with the prefix {acl.name}"
+    origin = "" if acl.host == EVERYTHING else f" from {acl.host}"
+    return printable(f"{who} {may} {what} {about}{origin}")

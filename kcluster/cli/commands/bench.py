@@ -1,0 +1,211 @@
+"""`kcluster bench`: measure the speed of a kcluster cluster, or of any Kafka cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import typer
+
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.numbers import size as size_of
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.client.connect import parse_bootstrap
+from kcluster.client.local_user import local_security
+from kcluster.errors import InvalidInput
+from kcluster.tools.bench.compare import (
+    SCHEMA,
+    Outcome,
+    Plan,
+    Target,
+    as_json,
+    mb_per_s,
+    ratio,
+    run,
+)
+from kcluster.tools.bench.produce import Load, Round
+from kcluster.tools.bench.workloads import Result, workloads
+from kcluster.tools.bench.workloads import compare as compare_clusters
+
+app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
+
+
+@app.command()
+def produce(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: str | None = option(
+        "-b, --bootstrap HOST:PORT", "Address of a cluster of any kind, instead of -c."
+    ),
+    versus: str | None = option(
+        "--vs HOST:PORT", "A second cluster, measured in turns with the first."
+    ),
+    batch_size: str = option(
+        "--batch-size SIZE", "Size of a record batch: 16k, 64k, 1000000.", "64k"
+    ),
+    record_size: str = option("--record-size SIZE", "Size of a record's value.", "1k"),
+    acks: str = option(
+        "--acks all|1|0", "Which replicas must store a record before it is acknowledged.", "all"
+    ),
+    partitions: int = option("--partitions N", "Partitions of the topic.", 1, min=1, max=1000),
+    connections: int = option(
+        "--connections N", "Connections for each partition.", 1, min=1, max=100
+    ),
+    in_flight: int = option(
+        "--in-flight N", "Requests that a connection may have unanswered.", 5, min=1, max=1000
+    ),
+    replication_factor: int = option(
+        "-r N", "Replicas of each partition; -1 for the cluster's default.", -1
+    ),
+    min_isr: int | None = option("--min-isr N", "min.insync.replicas of the topic."),
+    duration: float = option("--duration SECONDS", "Maximum time of a round: 3, 500ms, 1m.", 3.0),
+    size: str = option("--bytes SIZE", "Maximum bytes of a round.", "256m"),
+    warm_up: float = option(
+        "--warm-up SECONDS", "Time before the first round that is not measured.", 1.0
+    ),
+    rounds: int = option("--rounds N", "Number of rounds; the median is printed.", 5, min=1),
+    keep: bool = flag("--keep", "Keep the topic."),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Measure how many records per second a cluster acknowledges.
+
+    \b
+    kcluster bench produce --acks 1 --batch-size 16k
+    kcluster bench produce --vs localhost:9092     # compare with another cluster
+    """
+    if output_format is Format.JSON:
+        output.be_quiet()
+    load = Load(
+        batch_bytes=_bytes(batch_size),
+        record_bytes=_bytes(record_size),
+        acks=_acks(acks),
+        partitions=partitions,
+        connections=connections,
+        in_flight=in_flight,
+        round_s=duration,
+        round_bytes=_bytes(size),
+    )
+    targets = [_target(cluster) if bootstrap is None else _at(bootstrap)]
+    if versus is not None:
+        targets.append(_at(versus))
+    plan = Plan(load, replication_factor, min_isr, warm_up, rounds, keep)
+
+    def progress(name: str, each: Round) -> None:
+        output.note(f"{name}  {each.mb_per_s:9.1f} MB/s  {each.records_per_s:12,.0f} records/s")
+
+    outcomes = run(targets, plan, progress)
+    if output_format is Format.JSON:
+        output.json(as_json(plan, outcomes))
+        return
+    columns = ["CLUSTER", "BATCH", "MB/S", "SPREAD", "RECORDS/S", "ACK P50 US", "ACK P99 US"]
+    output.table(columns, [_row(outcome) for outcome in outcomes], numbers=columns[1:])
+    if len(outcomes) == 2:
+        output.data(
+            f"{outcomes[0].target.name} has {ratio(outcomes):.2f} times the MB/s of"
+            f" {outcomes[1].target.name}"
+        )
+        output.note("the figures are medians; the ratio differs from machine to machine")
+
+
+@app.command()
+def compare(
+    first: str = argument("A", "Name or HOST:PORT of a cluster."),
+    second: str = argument("B", "Name or HOST:PORT of the cluster to compare with."),
+    only: list[str] | None = option(
+        "--only TEXT", "Only the workloads whose name contains TEXT. May be repeated."
+    ),
+    rounds: int = option("--rounds N", "Rounds of each workload on each cluster.", 5, min=1),
+    duration: float = option("--duration SECONDS", "Time of a round: 3, 500ms, 1m.", 2.0),
+    warm_up: float = option(
+        "--warm-up SECONDS",
+        "Longest time until the throughput of both stands still. A JVM needs a minute.",
+        120.0,
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Compare the speed of two clusters of any kind, in turns.
+
+    It writes and reads with several workloads, and prints medians, their spread, and the ratio of
+    the two clusters. For brokers on this machine it also prints the processor time that a request
+    costs.
+
+    \b
+    kcluster bench compare dev localhost:39092
+    kcluster bench compare dev other --only "16 KiB" --rounds 9
+    """
+    if output_format is Format.JSON:
+        output.be_quiet()
+    chosen = [
+        workload
+        for workload in workloads(duration)
+        if only is None or any(text.lower() in workload.name.lower() for text in only)
+    ]
+    if not chosen:
+        known = ", ".join(workload.name for workload in workloads(duration))
+        raise InvalidInput(f"no workload has {' or '.join(only or [])} in its name", known)
+    targets = _target(first), _target(second)
+    results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
+    if output_format is Format.JSON:
+        output.json({"schema": SCHEMA, "results": [_as_json(targets, each) for each in results]})
+        return
+    columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
+    output.table(columns, [_result_row(each) for each in results], numbers=columns[3:])
+
+
+def _target(text: str) -> Target:
+    """The cluster with this name, or at this address."""
+    if ":" in text:
+        return _at(text)
+    if (saved := connection_options.saved_target(text)) is not None:
+        assert not isinstance(saved.security, str)
+        return Target(text, parse_bootstrap(str(saved.where)), saved.security)
+    bootstrap, security = local_security(text)
+    return Target(text, parse_bootstrap(bootstrap), security)
+
+
+def _at(bootstrap: str) -> Target:
+    security = connection_options.target("", bootstrap).security
+    assert not isinstance(security, str)
+    return Target(bootstrap, parse_bootstrap(bootstrap), security)
+
+
+def _result_row(result: Result) -> list[str | None]:
+    cells: list[str | None] = [result.workload, result.figure, result.unit]
+    for value, spread in zip(result.values, result.spreads, strict=True):
+        cells += [None, None] if value is None else [f"{value:,.0f}", f"{spread:.0%}"]
+    return [*cells, None if result.ratio is None else f"{result.ratio:.2f}"]
+
+
+def _as_json(targets: tuple[Target, Target], result: Result) -> dict[str, Any]:
+    return {
+        "workload": result.workload,
+        "figure": result.figure,
+        "unit": result.unit,
+        "clusters": [
+            {"target": target.name, "median": value, "spread": round(spread, 3)}
+            for target, value, spread in zip(targets, result.values, result.spreads, strict=True)
+        ],
+        "ratio": result.ratio,
+    }
+
+
+def _row(outcome: Outcome) -> list[str]:
+    return [
+        outcome.target.name,
+        output.size(outcome.batch_bytes),
+        f"{outcome.median(mb_per_s):.1f}",
+        f"{outcome.spread(mb_per_s):.0%}",
+        f"{outcome.median(lambda each: each.records_per_s):,.0f}",
+        f"{outcome.median(lambda each: each.latency_p50_us):,.0f}",
+        f"{outcome.median(lambda each: each.latency_p99_us):,.0f}",
+    ]
+
+
+def _acks(text: str) -> int:
+    known = {"all": -1, "-1": -1, "1": 1, "0": 0}
+    if text not in known:
+        raise InvalidInput(f"acks cannot be {text!r}", "it must be all, 1 or 0", "--acks all")
+    return known[text]
+
+
+def _bytes(text: str) -> int:
+    return size_of(text, "size", "--batch-size 64k")

@@ -1,0 +1,191 @@
+"""Commands that start, stop, restart, pause, resume and add brokers."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from kcluster.basics.model import COORDINATOR, address_text
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    milliseconds,
+    parse_partition,
+    process_ids,
+)
+from kcluster.cli.framework.parameters import argument, option, shared
+from kcluster.cli.reports.recovery import recoveries_shown
+from kcluster.errors import InvalidInput
+from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names
+from kcluster.wire import control as c
+
+app = typer.Typer()
+
+Ids = Annotated[list[str] | None, argument("[ID]...", "Broker ids.")]
+Coordinator = Annotated[bool, shared("--coordinator", "Apply the command to the coordinator.")]
+All = Annotated[bool, shared("--all", "Apply the command to all brokers.")]
+Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait.")]
+
+
+def selected(
+    control: ControlClient, ids: list[str] | None, *, coordinator: bool = False
+) -> list[int]:
+    """The ids of the processes that the command line names."""
+    return process_ids(ids, brokers(control)) + ([COORDINATOR] if coordinator else [])
+
+
+def check_ids(ids: list[str] | None, what: str, *, is_enough: bool = False) -> None:
+    """Raise UsageError when no id is given, or when one is not valid.
+
+    `is_enough` says that another option selects a broker, so that no id is needed. `what` is the
+    name of the command.
+    """
+    process_ids(ids, ())
+    if not ids and not is_enough:
+        raise InvalidInput(
+            f"{what} needs the id of a broker", "no id was given", f"kcluster {what} 2"
+        )
+
+
+def brokers(control: ControlClient) -> list[int]:
+    return [info.state.id for info in control.describe().processes if info.state.id >= 0]
+
+
+def _carry_out(control: ControlClient, command: ProcessCommand) -> None:
+    """Send the command, and print the state of its processes afterwards."""
+    with recoveries_shown(control):
+        control.command(command)
+    output.tick(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
+
+
+@app.command(name="start-broker")
+def start_broker(
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    coordinator: Coordinator = False,
+    all: All = False,
+    timeout: Timeout = "30s",
+) -> None:
+    """Start brokers and wait until they are ready.
+
+    \b
+    kcluster start-broker 2
+    kcluster start-broker --all
+    """
+    check_ids(ids, "start-broker", is_enough=coordinator or all)
+    with connect(cluster) as control:
+        chosen = selected(control, ids, coordinator=coordinator)
+        chosen += [id for id in brokers(control) if all and id not in chosen]
+        _carry_out(control, c.Start(chosen, milliseconds(timeout)))
+
+
+@app.command(name="stop-broker")
+def stop_broker(
+    ids: Ids = None, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s"
+) -> None:
+    """Shut brokers down cleanly.
+
+    Other brokers take over as leaders of their partitions first, so that clients can continue.
+
+    \b
+    kcluster stop-broker 2
+    """
+    check_ids(ids, "stop-broker")
+    with connect(cluster) as control:
+        _carry_out(control, c.Stop(selected(control, ids), milliseconds(timeout)))
+
+
+@app.command(name="restart-broker")
+def restart_broker(
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    coordinator: Coordinator = False,
+    timeout: Timeout = "30s",
+) -> None:
+    """Shut brokers down cleanly and start them again.
+
+    \b
+    kcluster restart-broker 2
+    """
+    check_ids(ids, "restart-broker", is_enough=coordinator)
+    with connect(cluster) as control:
+        chosen = selected(control, ids, coordinator=coordinator)
+        _carry_out(control, c.Restart(chosen, milliseconds(timeout)))
+
+
+@app.command(name="pause-broker")
+def pause_broker(
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    coordinator: Coordinator = False,
+    followers_of: str | None = option(
+        "--followers-of TOPIC-PARTITION", "Pause the running followers of this partition."
+    ),
+    for_time: str | None = option("--for TIME", "Resume them after this time."),
+) -> None:
+    """Suspend brokers with SIGSTOP.
+
+    A suspended broker keeps its connections, but does not respond until you resume it.
+
+    \b
+    kcluster pause-broker 2 --for 5s
+    kcluster pause-broker --followers-of orders-0 --for 2s
+    """
+    check_ids(ids, "pause-broker", is_enough=coordinator or followers_of is not None)
+    for_ms = None if for_time is None else milliseconds(for_time)
+    with connect(cluster) as control:
+        chosen = selected(control, ids, coordinator=coordinator)
+        if followers_of is not None:
+            chosen += [id for id in _followers_of(cluster, followers_of) if id not in chosen]
+        _carry_out(control, c.Pause(chosen, for_ms))
+
+
+def _followers_of(cluster: str, text: str) -> list[int]:
+    from kcluster.cluster import roles
+    from kcluster.cluster.process_connections import ProcessConnections
+
+    tp = parse_partition(text, "kcluster pause-broker --followers-of orders-0")
+    with ProcessConnections.to(cluster) as connections:
+        return roles.followers_of(tp, connections.image(), connections.ids_in("running"))
+
+
+@app.command(name="resume-broker")
+def resume_broker(
+    ids: Ids = None, cluster: ClusterName = DEFAULT_CLUSTER, coordinator: Coordinator = False
+) -> None:
+    """Resume paused brokers.
+
+    \b
+    kcluster resume-broker 2
+    """
+    check_ids(ids, "resume-broker", is_enough=coordinator)
+    with connect(cluster) as control:
+        _carry_out(control, c.Resume(selected(control, ids, coordinator=coordinator)))
+
+
+@app.command(name="add-broker")
+def add_broker(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    rack: str | None = option(
+        "--rack NAME", "Rack of the new broker; by default the one with fewest brokers."
+    ),
+    timeout: Timeout = "30s",
+) -> None:
+    """Add a broker to a running cluster.
+
+    The new broker has no replicas of existing partitions. To move some to it, use `kcluster
+    reassign --balance`.
+
+    \b
+    kcluster add-broker
+    """
+    with connect(cluster) as control:
+        with recoveries_shown(control):
+            done = control.command(c.AddBroker(milliseconds(timeout), rack))
+        info = next(i for i in control.describe().processes if i.state.id == done.ids[0])
+        output.tick(f"{process_names(done.ids)}: running on {address_text(info.host, info.port)}")
+        output.note("it has no replicas yet; to move some to it: kcluster reassign --balance")

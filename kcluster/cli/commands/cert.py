@@ -1,0 +1,169 @@
+"""`kcluster cert ...`: the certificates of a cluster with TLS."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.parameters import argument
+from kcluster.errors import InvalidInput, UsageError
+
+if TYPE_CHECKING:
+    from kcluster.supervisor_client.find import ClusterFile
+
+app = typer.Typer(
+    name="cert",
+    help="""Change the certificates of a cluster with TLS.
+
+Its brokers show a certificate that their clients accept. To see what a program does when it
+must not accept it, let them show another one. That holds for new connections, until
+`kcluster cert good` or the next start of the cluster.
+""",
+    no_args_is_help=True,
+)
+
+
+@app.command()
+def expired(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+    """Let brokers show a certificate that has expired.
+
+    \b
+    kcluster cert expired
+    """
+    _show("expired", cluster)
+
+
+@app.command()
+def wrong_host(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+    """Let brokers show a certificate for another host.
+
+    \b
+    kcluster cert wrong-host
+    """
+    _show("wrong-host", cluster)
+
+
+@app.command()
+def other_ca(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+    """Let brokers show a certificate of an unknown CA.
+
+    \b
+    kcluster cert other-ca
+    """
+    _show("other-ca", cluster)
+
+
+@app.command()
+def good(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
+    """Let brokers show a certificate that clients accept.
+
+    \b
+    kcluster cert good
+    """
+    _show("good", cluster)
+
+
+def _show(kind: str, cluster: str) -> None:
+    from kcluster.processes import certificates
+    from kcluster.supervisor_client.find import running_cluster
+
+    cluster_file = running_cluster(cluster)
+    directory = _directory(cluster, cluster_file)
+    own = directory / "broker.pem"
+    if certificates.current(directory) is None and own.exists():
+        raise UsageError(
+            f"the certificate of cluster {cluster} is your own",
+            "this command would delete it, and its key",
+            f"mv {own.parent}/broker.* ELSEWHERE",
+        )
+    from kcluster.processes.issuing import issue_for_brokers
+
+    issue_for_brokers(
+        directory,
+        certificates.hosts_of(cluster_file),
+        kind,
+        addresses=certificates.addresses_of(cluster_file),
+    )
+    output.tick(f"new connections get {certificates.KINDS[kind]}")
+    if kind != "good":
+        output.note("to end that: kcluster cert good")
+
+
+@app.command()
+def show(
+    cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
+) -> None:
+    """Show which certificate brokers have.
+
+    The file of the CA is what clients need to trust the cluster.
+
+    \b
+    kcluster cert show
+    openssl x509 -text -in "$(kcluster cert show -o json | jq -r .ca)"
+    """
+    from kcluster.processes import certificates
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    directory = _directory(cluster, recorded_cluster(cluster)[1])
+    now = certificates.current(directory)
+    ca = str(directory / "ca.pem")
+    if output_format is Format.JSON:
+        kind, hosts, expires_ms = "own", None, None
+        if now is not None:
+            kind, hosts, expires_ms = now.kind, now.hosts, now.expires_s * 1000
+        output.json({"schema": 1, "ca": ca, "kind": kind, "hosts": hosts, "expires_ms": expires_ms})
+        return
+    output.data(f"brokers   show {certificates.KINDS[now.kind] if now else 'one of your own'}")
+    if now is not None:
+        output.data(f"hosts     {', '.join(now.hosts)}")
+        output.data(f"expires   {output.moment(now.expires_s * 1000)}")
+    output.data(f"CA        {ca}")
+
+
+@app.command()
+def client(
+    name: str = argument("USER", "A name, or a whole subject (CN=alice,OU=Dev)."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+) -> None:
+    """Make a certificate for a client.
+
+    It tells brokers who the client is, if the cluster was started with
+    `-X ssl.client.auth=required` or `requested`. The command prints the path of its file, which
+    also has the key.
+
+    \b
+    kcluster cert client alice
+    """
+    from kcluster.supervisor_client.client_settings import certificate_file
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    directory = _directory(cluster, recorded_cluster(cluster)[1])
+    from kcluster.processes.issuing import issue_for_client
+
+    path = certificate_file(directory, name.strip())
+    try:
+        subject = issue_for_client(directory, name.strip(), path)
+    except ValueError as error:
+        raise InvalidInput(
+            f"{name!r} cannot be the subject of a certificate",
+            str(error) or "its parts can be CN, OU, O, L, ST, C, STREET, DC and UID",
+            "kcluster cert client CN=alice,OU=Dev",
+        ) from None
+    output.document(str(path))
+    output.note(f"its subject is {subject}")
+
+
+def _directory(name: str, cluster_file: ClusterFile) -> Path:
+    from kcluster.supervisor_client.find import locate, security_dir
+
+    if not cluster_file.security.has_tls:
+        raise UsageError(
+            f"cluster {name} does not use TLS",
+            "its Kafka port speaks plain text, so that there are no certificates",
+            f"kcluster up -c {name} --tls",
+        )
+    return security_dir(locate(name))

@@ -1,0 +1,45 @@
+"""`kcluster chaos ...`: break a cluster by a scenario, and say what was lost and why."""
+
+from __future__ import annotations
+
+import typer
+
+from kcluster.cli.commands.chaos_run import ls, run, show_scenario
+from kcluster.cli.framework import output
+from kcluster.cli.framework.parameters import option
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, show
+
+app = typer.Typer(
+    name="chaos",
+    help="Break a cluster by a scenario, and say what was lost.",
+    no_args_is_help=True,
+)
+app.command()(run)
+app.command()(ls)
+app.command(name="show")(show_scenario)
+
+
+@app.command()
+def report(
+    cluster: str | None = option("-c, --cluster NAME", "The last one about this cluster."),
+    output_format: VerdictOutput = VerdictFormat.TABLE,
+) -> None:
+    """Show the last verdict again, and the command that repeats the run.
+
+    Each kcluster load, chaos run and kill-broker --check stores its verdict: what was lost,
+    duplicated, reordered or different between replicas, and why. The exit code is 0 whatever the
+    verdict says. The HTML page has a time line, and needs no other file.
+
+    \b
+    kcluster chaos report -o html > verdict.html
+    kcluster chaos report -o junit > verdict.xml
+    """
+    from kcluster.supervisor_client.find import recorded_cluster
+    from kcluster.tools.chaos.reports import last_verdict
+
+    if cluster is not None:
+        recorded_cluster(cluster)  # an error says which clusters exist
+    found = last_verdict.load(cluster)
+    show(found, output_format)
+    if found.command and output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE):
+        output.data(f"to repeat it: {found.command}")

@@ -1,0 +1,123 @@
+"""`kcluster chaos run`: break a cluster by a scenario, while a load or a program uses it."""
+
+from __future__ import annotations
+
+import sys
+
+import typer
+
+from kcluster.cli.commands.load import interrupts
+from kcluster.cli.commands.run import check_program
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, milliseconds
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, command_of, exit_code, show
+from kcluster.errors import EXIT_CHECK_FAILED
+
+
+def run(
+    context: typer.Context,
+    scenario: str = argument("SCENARIO", "Name of a scenario, or a file."),
+    program: list[str] | None = argument(
+        "[-- COMMAND...]", "A program to run against the cluster.", default=None
+    ),
+    cluster: str | None = option(
+        "-c, --cluster NAME",
+        "Break this cluster, instead of a new one that ends with the command.",
+        envvar="KCLUSTER_CLUSTER",
+    ),
+    brokers: int = option("-n, --brokers N", "Brokers of a new one.", 3, min=1, max=64),
+    duration: str | None = option(
+        "--duration TIME",
+        "How long it lasts. By default, until the program ends, or as the scenario says.",
+    ),
+    seed: int | None = option("--seed SEED", "Make the same choices as a run with this seed."),
+    min_faults: int = option(
+        "--min-faults N", "End with exit code 10 if fewer faults strike during the run.", 0, min=0
+    ),
+    acks: AcksOption = Acks.ALL,
+    output_format: VerdictOutput = VerdictFormat.TABLE,
+) -> int:
+    """Break a cluster by a scenario, and report what was lost.
+
+    Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
+    So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
+    ends when the program does. The verdict says first how many faults struck until then.
+
+    The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
+    --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
+    could be checked, or fewer than --min-faults struck. The verdict always names the exit code of
+    the program. The program shares the standard output, so use kcluster chaos report to get a
+    file with the verdict.
+
+    \b
+    kcluster chaos run kill-leader
+    kcluster chaos run split --duration 1m --seed 7
+    kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
+    """
+    from kcluster.tools.chaos.judges.faults import time_of_day
+    from kcluster.tools.chaos.scenarios import run as engine
+
+    if program:
+        check_program(program, "kcluster chaos run kill-leader -- COMMAND")
+    seed = engine.random_seed() if seed is None else seed
+    options = engine.ScenarioOptions(
+        scenario=scenario,
+        seed=seed,
+        cluster=cluster,
+        brokers=brokers,
+        program=program or [],
+        duration_ms=milliseconds(duration) if duration else None,
+        min_faults=min_faults,
+        acks=acks.number,
+        command=command_of(context, seed=seed),
+    )
+
+    def print_progress(progress: engine.Progress) -> None:
+        match progress:
+            case engine.Begun(about):
+                output.note(f"scenario {scenario}, seed {seed}" + (about and f": {about}"))
+                if output_format is VerdictFormat.JSON:
+                    output.be_quiet()
+            case engine.StepRan(at_ms, elapsed_ms, command, problem):
+                when = f"{time_of_day(at_ms)} {elapsed_ms / 1000:7,.3f} s"
+                output.note(f"{when}  {command}" + (problem and f"   ({problem})"))
+            case engine.Verifying(partition, checked, total) if sys.stderr.isatty():
+                output.live(f"verify {partition} {checked / max(total, 1):.0%}")
+            case str():
+                output.note(progress)
+
+    report = engine.run_scenario(options, print_progress, interrupts)
+    if program and sys.stderr.isatty():
+        output.live("")
+    show(report, output_format)
+    code = exit_code(report)
+    return code if code == EXIT_CHECK_FAILED else report.program_exit_code or code
+
+
+def ls(output_format: OutputFormat = Format.TABLE) -> None:
+    """List the scenarios of kcluster.
+
+    \b
+    kcluster chaos ls
+    """
+    from kcluster.tools.chaos.scenarios.scenario import shipped
+
+    found = shipped()
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "scenarios": found})
+    else:
+        output.table(["NAME", "WHAT HAPPENS"], [[name, each.about] for name, each in found.items()])
+
+
+def show_scenario(
+    scenario: str = argument("SCENARIO", "Name of a scenario, or a file."),
+) -> None:
+    """Print the file of a scenario, to write another one like it.
+
+    \b
+    kcluster chaos show split > my-split.toml
+    """
+    from kcluster.tools.chaos.scenarios.scenario import path_of, text_of
+
+    output.document(text_of(path_of(scenario)).rstrip("\n"))

@@ -1,0 +1,87 @@
+"""`kcluster topic cleanup`: delete old segments and compact logs now."""
+
+from __future__ import annotations
+
+import typer
+
+from kcluster.cli.framework import kafka, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.reports import waiting
+from kcluster.errors import InvalidInput, TimedOut
+
+app = typer.Typer()
+"""The command of this app belongs to the group `kcluster topic`."""
+
+
+@app.command()
+def cleanup(
+    names: list[str] | None = argument(
+        "[NAME]...", "Names of topics; without any, all topics.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    timeout: str = option("--timeout TIME", "Longest time to wait.", "30s"),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Delete old segments and compact logs now.
+
+    Brokers do this by themselves, but look for old segments only every 5 minutes. Nothing is
+    deleted that the settings of the topic keep; the result says why.
+
+    \b
+    kcluster topic cleanup orders
+    """
+    from kcluster.supervisor_client.cleanup import clean_up
+    from kcluster.supervisor_client.control import BusClient
+    from kcluster.supervisor_client.find import connect
+
+    if bootstrap is not None:
+        raise InvalidInput("--bootstrap cannot be used here",
+                         "Kafka has no request for this; its brokers look for old segments every"
+                         " log.retention.check.interval.ms",
+                         "kcluster topic trim --help")  # fmt: skip
+    timeout_ms = milliseconds(timeout)
+    topics = []
+    if names:
+        with kafka.admin_of(cluster, None) as admin:
+            for name in dict.fromkeys(names):
+                with kafka.refusing(f"there is no topic {name}", "kcluster topic ls", admin, name):
+                    topics += [topic.name for topic in admin.topics([name])]
+    with waiting.shown(), connect(cluster) as control, BusClient() as servers:
+        done = clean_up(control, servers, topics, timeout_ms)
+    if output_format is Format.JSON:
+        rows = [
+            {
+                "topic": each.tp.topic,
+                "partition": each.tp.partition,
+                "log_start": each.log_start_offset if each.log_start_offset >= 0 else None,
+                "deleted_segments": each.segments,
+                "deleted_bytes": each.size_bytes,
+                "compacted": each.compacted,
+                "why_kept": each.why,
+            }
+            for each in done.partitions
+        ]
+        output.json({"schema": 1, "partitions": rows, "unfinished": done.unfinished})
+    elif done.partitions:
+        output.table(
+            ["PARTITION", "RESULT"],
+            [[str(each.tp), each.text] for each in done.partitions],
+            is_whole=True,
+        )
+    else:
+        output.note("no topics; create one with kcluster topic create NAME")
+    if done.unfinished:
+        raise TimedOut(
+            f"not everything that is due was deleted and compacted in {timeout}",
+            f"broker {', '.join(map(str, done.unfinished))} is not done",
+            f"kcluster topic cleanup --timeout 2m{kafka.where(cluster, None)}",
+        )

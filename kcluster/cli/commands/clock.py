@@ -1,0 +1,113 @@
+"""`kcluster clock ...`: move the clock of a cluster forward."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.basics.model import counted, time_text
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.errors import TimedOut
+
+if TYPE_CHECKING:
+    from kcluster.wire.events import ClusterEvent
+
+app = typer.Typer(
+    name="clock",
+    help="""Move the clock of a cluster forward.
+
+So you need not wait until records, offsets or transactions expire.
+""",
+    no_args_is_help=True,
+)
+
+
+@app.command()
+def advance(
+    by: str = argument("TIME", "How far, such as 15m, 7d or 1w."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: str = option("--timeout TIME", "Longest time to wait for what is due.", "30s"),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Move the clock forward, and list what was due and has happened.
+
+    Old segments are deleted, logs are compacted, offsets and groups expire, and transactions that
+    are open for too long are aborted. Clients keep the real time, and stay connected. The clock
+    never moves back; with 0s, only what is due now happens.
+
+    \b
+    kcluster clock advance 7d
+    """
+    from kcluster.supervisor_client.find import connect
+    from kcluster.wire import control as c
+
+    with connect(cluster) as control:
+        done = control.advance_clock(c.AdvanceClock(milliseconds(by), milliseconds(timeout)))
+    if not by.strip()[-1].isalpha() and milliseconds(by):
+        number = by.strip()
+        output.note(f"moved by {number} second{'' if number == '1' else 's'}; for days: {number}d")
+    now_ms = time.time_ns() // 1_000_000 + done.ahead_ms
+    happened = _happened(done.events)
+    if output_format is Format.JSON:
+        rows = [{"what": what, "name": name, "result": text} for what, name, text in happened]
+        output.json({"schema": 1, "now_ms": now_ms, "ahead_ms": done.ahead_ms, "happened": rows})
+    elif happened:
+        output.table(["WHAT", "NAME", "RESULT"], happened)
+    if done.unfinished:
+        raise TimedOut(
+            f"the clock was moved, but not all that is due has happened in {timeout}",
+            f"broker {', '.join(map(str, done.unfinished))} is not done",
+            f"kcluster clock advance 0s --timeout 2m -c {cluster}",
+        )
+    nothing = "" if happened else "; nothing was due"
+    ahead = f"{time_text(done.ahead_ms)} ahead of the real time" if done.ahead_ms else "not moved"
+    output.tick(f"the clock shows {(output.moment(now_ms) or '')[:-4]}, {ahead}{nothing}")
+
+
+def _happened(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
+    """(topic, group or transaction, its name, what happened to it) for what time has caused."""
+    from kcluster.core import traces as t
+    from kcluster.observe.event_traces import trace_of
+
+    segments: Counter[str] = Counter()
+    sizes: Counter[str] = Counter()
+    compacted: dict[str, set[int]] = {}
+    others = []
+    for event in events:
+        if event.topic in INTERNAL_TOPICS:
+            continue
+        match trace_of(event):
+            case t.SegmentDeleted(topic, _, _, size, cause) if cause.startswith("retention"):
+                # The other replicas give another cause.
+                segments[topic] += 1
+                sizes[topic] += size
+            case t.LogCompacted(topic, partition):
+                compacted.setdefault(topic, set()).add(partition)
+            case t.OffsetsExpired(group, count):
+                others.append(("group", group, f"{counted(count, 'offset')} expired"))
+            case t.GroupDeleted(group):
+                others.append(("group", group, "deleted, because it is empty"))
+            case t.TransactionTimedOut(id, open_ms):
+                others.append(("transaction", id, f"aborted, open for over {time_text(open_ms)}"))
+    deleted = [
+        ("topic", topic, f"{counted(count, 'segment')} deleted, {output.size(sizes[topic])}")
+        for topic, count in sorted(segments.items())
+    ]
+    cleaned = [
+        ("topic", topic, f"{counted(len(partitions), 'partition')} compacted")
+        for topic, partitions in sorted(compacted.items())
+    ]
+    return [*deleted, *cleaned, *others]

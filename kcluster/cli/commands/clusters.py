@@ -1,0 +1,279 @@
+"""Commands about whole clusters: `down`, `purge`, `forget` and `ls`; and `version`."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import typer
+
+from kcluster.basics.model import SUPERVISOR
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    IfExists,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.errors import InvalidInput, NotRunning, UsageError
+from kcluster.processes.directories import free_name
+from kcluster.processes.links import forget_link
+from kcluster.processes.workdir import Workdir, process_name
+from kcluster.supervisor_client.find import (
+    connect,
+    data_home,
+    holder,
+    is_data_missing,
+    is_saved,
+    list_clusters,
+    list_recorded,
+    locate,
+    read_cluster,
+    recorded_cluster,
+    saved_file,
+)
+from kcluster.supervisor_client.saved import read_saved, saved_names
+from kcluster.wire import control as c
+from kcluster.world import process_table
+
+app = typer.Typer()
+
+
+@app.command()
+def down(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: str = option(
+        "--timeout TIME", "Kill server processes that still run after this time.", "30s"
+    ),
+    force: bool = flag("--force", "Kill all server processes at once."),
+    all: bool = flag("--all", "Stop all clusters that are running."),
+) -> None:
+    """Stop a cluster and keep its data.
+
+    \b
+    kcluster down
+    kcluster down --all --force
+    """
+    if not all:
+        end(cluster, milliseconds(timeout), is_forced=force)
+        output.tick(f"cluster {cluster} is down")
+        return
+    problem: UsageError | None = None
+    for name, directory in list_clusters():
+        if holder(directory) is not None:
+            try:
+                end(name, milliseconds(timeout), is_forced=force)
+            except UsageError as refused:
+                # Go on with the other clusters; the last error is raised at the end.
+                if problem is not None:
+                    output.error(problem)
+                problem = refused
+            else:
+                output.tick(f"cluster {name} is down")
+    if problem is not None:
+        raise problem
+
+
+def end(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None:
+    """Stop a cluster. When this returns, the cluster can be started again.
+
+    `is_forced` kills the server processes at once. This also works when the supervisor does not
+    answer, or has ended before its servers.
+    """
+    directory = locate(name)
+    pid = holder(directory)
+    try:
+        with connect(name) as control:
+            control.command(c.Down(0 if is_forced else timeout_ms, is_forced))
+    except UsageError as refused:
+        if not is_forced:
+            raise
+        from kcluster.processes.force import kill_cluster
+
+        if not kill_cluster(name, directory) and isinstance(refused, NotRunning):
+            raise
+    _await_release(directory, pid)
+
+
+def _await_release(directory: Path, pid: int | None) -> None:
+    """Wait until the supervisor `pid` has released its lock on the cluster's directory and closed
+    its log, so that the disk can be unmounted.
+
+    The supervisor does so after it has answered the request to stop.
+    """
+    import time
+
+    log = directory / "logs" / f"{process_name(SUPERVISOR)}.log"
+    deadline = time.monotonic() + 5
+    while time.monotonic() < deadline and (
+        holder(directory) is not None or (pid and process_table.has_open(pid, log))
+    ):
+        time.sleep(0.005)
+
+
+@app.command()
+def purge(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    confirm: str | None = option(
+        "--confirm NAME", "Repeat the cluster's name here to delete it without a question."
+    ),
+    if_exists: IfExists = False,
+) -> None:
+    """Delete a cluster and all its data.
+
+    \b
+    kcluster purge -c dev --confirm dev
+    """
+    if if_exists and cluster not in dict(list_recorded()) and not is_saved(cluster):
+        output.note(f"there is no cluster {cluster}")
+        return
+    directory, _ = recorded_cluster(cluster)
+    if confirm is not None and confirm != cluster:
+        raise InvalidInput(
+            f"--confirm {confirm} is not the name of the cluster",
+            f"the cluster to delete is {cluster}; -c chooses another one",
+            "kcluster ls",
+        )
+    if confirm is None and not output.confirms(f"delete cluster {cluster} in {directory}?"):
+        raise UsageError(
+            "nothing was deleted",
+            "deleting a cluster has to be confirmed",
+            f"kcluster purge -c {cluster} --confirm {cluster}",
+        )
+    if holder(directory) is not None:
+        end(cluster, is_forced=True)
+    if directory.exists():  # an ephemeral cluster deletes its directory when it stops
+        Workdir.claim(cluster, directory).purge()
+    output.tick(f"cluster {cluster} is deleted")
+
+
+@app.command()
+def forget(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    missing: bool = flag("--missing", "Forget all clusters whose directory is not there."),
+) -> None:
+    """Remove a cluster from the list, and keep its data.
+
+    Use it for a cluster that was started with --dir, when its directory has been moved or deleted,
+    and for a name that --save or --save-read-only has given.
+
+    \b
+    kcluster forget -c dev
+    kcluster forget --missing
+    """
+    if missing:
+        names = [name for name, _ in list_recorded() if is_data_missing(name)]
+        for name in names:
+            output.tick(f"cluster {name} is no longer listed; it was in {locate(name)}")
+            forget_link(name)
+        if not names:
+            output.note("no directory of a cluster is missing")
+        return
+    if is_saved(cluster):
+        saved_file(cluster).unlink()
+        output.tick(f"cluster {cluster} is no longer listed")
+        return
+    directory = locate(cluster)
+    if not is_data_missing(cluster):
+        directory, _ = recorded_cluster(cluster)
+        if holder(directory) is not None:
+            raise UsageError(
+                f"cluster {cluster} is running", "only a stopped cluster can be forgotten",
+                f"kcluster down -c {cluster} && kcluster forget -c {cluster}",
+            )  # fmt: skip
+        if directory == data_home() / cluster:
+            other = shlex.quote(str(directory.with_name(free_name(cluster))))
+            raise UsageError(
+                f"cluster {cluster} is in the default place, {directory}",
+                "its name is that of this directory: rename the directory to free the name",
+                f"mv {shlex.quote(str(directory))} {other}",
+            )
+    forget_link(cluster)
+    output.tick(f"cluster {cluster} is no longer listed")
+    output.note(
+        f"to use its data again: kcluster up -c {cluster} --dir {shlex.quote(str(directory))}"
+    )
+
+
+@app.command()
+def ls(output_format: OutputFormat = Format.TABLE) -> None:
+    """List your clusters, and the saved names of others.
+
+    \b
+    kcluster ls -o json
+    """
+    rows = []
+    problems: list[UsageError] = []
+    missing = []
+    for name, directory in list_recorded():
+        state, cluster_file = "away", None
+        try:
+            cluster_file = read_cluster(directory)
+            if cluster_file is not None:
+                pid = holder(directory)
+                state = "stopped" if pid is None else "running"
+                if pid and process_table.is_stopped(pid):
+                    from kcluster.supervisor_client.control import silent
+
+                    state = "hangs"
+                    problems.append(silent(name, pid))
+            elif is_data_missing(name):
+                missing.append(name)
+        except UsageError as damaged:
+            state = "damaged"
+            problems.append(damaged)
+        rows.append(
+            {
+                "name": name,
+                "state": state,
+                "brokers": None if cluster_file is None else len(cluster_file.brokers),
+                "bootstrap": None if cluster_file is None else cluster_file.bootstrap,
+                "directory": str(directory),
+            }
+        )
+    saved = {}
+    for name in saved_names():
+        try:
+            if (found := read_saved(name)) is not None:
+                saved[name] = found
+        except UsageError as damaged:
+            problems.append(damaged)
+    if output_format is Format.JSON:
+        others = [
+            {"name": name, "bootstrap": each.bootstrap, "read_only": each.is_read_only}
+            for name, each in saved.items()
+        ]
+        output.json({"schema": 1, "clusters": rows, "saved": others})
+    elif rows or saved:
+        cells = [list(row.values()) for row in rows]
+        for name, each in saved.items():
+            state = "saved, read-only" if each.is_read_only else "saved"
+            cells.append([name, state, None, each.bootstrap, None])
+        columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
+        output.table(columns, cells, numbers=["BROKERS"])
+    else:
+        output.note("no clusters; start one with kcluster up")
+    for problem in problems:
+        output.error(problem)
+    if missing:
+        names = ", ".join(missing)
+        output.note(f"the data of {names} is not there; if it is lost: kcluster forget --missing")
+
+
+@app.command()
+def version() -> None:
+    """Print the version of kcluster.
+
+    \b
+    kcluster version
+    """
+    from importlib.metadata import PackageNotFoundError
+    from importlib.metadata import version as version_of
+
+    try:
+        output.data(f"kcluster {version_of('kcluster')}")
+    except PackageNotFoundError:
+        output.data("kcluster, version unknown: the package is not installed")

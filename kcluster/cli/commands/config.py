@@ -1,0 +1,124 @@
+"""`kcluster config`: show option values from config files and environment variables."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import typer
+
+from kcluster.basics.command_hints import without_password
+from kcluster.cli.framework import defaults, loader, output, parameters
+from kcluster.cli.framework.options import Format, OutputFormat
+
+app = typer.Typer(
+    name="config",
+    help="""Show the values that config files set.
+
+Config files and environment variables set options that you do not give on the command line.
+The value of an option is taken from the first of these places that has one:
+
+\b
+    1. the command line
+    2. the environment: KCLUSTER_<COMMAND>_<OPTION>, or KCLUSTER_CLUSTER for all commands
+    3. kcluster.toml in the working directory
+    4. your own config.toml; kcluster config path shows where it is
+
+Both files look like this:
+
+\b
+    cluster = "dev"                  # for all commands
+    [up]                             # options of a command, by their long names
+    brokers = 5
+    [up.options]                     # broker configs, as set with -X
+    "log.retention.ms" = 60000
+    [topic.create]
+    partitions = 6
+""",
+    no_args_is_help=True,
+)
+
+
+class Value(NamedTuple):
+    key: str
+    value: Any
+    source: str
+    """The path of a file, or the name of an environment variable."""
+
+
+@app.command()
+def show(output_format: OutputFormat = Format.TABLE) -> None:
+    """Show all values that are set, and where each is set.
+
+    The command also checks the config files, and reports unknown keys and invalid values.
+
+    \b
+    kcluster config show
+    """
+    found = sorted(map(_without_password, _values()))
+    if output_format is Format.JSON:
+        rows = [{"key": v.key, "value": v.value, "from": v.source} for v in found]
+        output.json({"schema": 1, "values": rows})
+    elif found:
+        rows_shown = [[v.key, _plain(v.value), v.source] for v in found]
+        output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
+    else:
+        output.note("no values are set; kcluster config path shows which files can set them")
+
+
+def _without_password(found: Value) -> Value:
+    if not isinstance(found.value, str):
+        return found
+    return found._replace(value=without_password(found.value))
+
+
+@app.command()
+def path(output_format: OutputFormat = Format.TABLE) -> None:
+    """Show which config files are read.
+
+    A value in the first file overrides one in the second.
+
+    \b
+    kcluster config path
+    """
+    rows = []
+    for owner, file in (("project", defaults.PROJECT_FILE), ("user", defaults.user_file())):
+        state = "read" if file.is_file() else "not there"
+        rows.append({"of": owner, "file": str(file.absolute()), "state": state})
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "files": rows})
+    else:
+        table = [list(row.values()) for row in rows]
+        output.table(["OF", "FILE", "STATE"], table, is_whole=True)
+
+
+def _values() -> Iterator[Value]:
+    root = loader.commands()
+    values = defaults.read(defaults.files())
+    defaults.name_variables(root)
+    for name in root.commands:
+        defaults.default_map(root, name, values)
+    from_environment = dict(_environment(root))
+    for keys, (value, file) in values.items():
+        key = ".".join(keys)
+        if key not in from_environment:
+            yield Value(key, value, str(file.absolute()))
+    for variable, key in {variable: key for key, variable in from_environment.items()}.items():
+        yield Value(key, os.environ[variable], variable)
+
+
+def _environment(root: Any) -> Iterator[tuple[str, str]]:
+    """The options that environment variables set, as pairs (key in a config file, variable). An
+    option with several names has a pair for each."""
+    for path, command in parameters.commands_in(root):
+        for key, option in defaults.options_by_key(command).items():
+            if os.environ.get(option.envvar or ""):
+                is_for_all = option.envvar == f"{defaults.ENVIRONMENT}_CLUSTER"
+                yield key if is_for_all else ".".join((*path.split(), key)), option.envvar
+
+
+def _plain(value: Any) -> str:
+    if isinstance(value, bool):
+        return str(value).lower()
+    return ", ".join(map(str, value)) if isinstance(value, list) else str(value)

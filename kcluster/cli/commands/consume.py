@@ -1,0 +1,302 @@
+"""`kcluster consume`: read topics from any position, alone or as a member of a group."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from functools import partial
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.basics.command_hints import naming, quoted
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.kafka import where
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Decodes,
+    RegistryUrl,
+)
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.signal_handlers import following
+from kcluster.cli.records import options
+from kcluster.cli.records.reading import (
+    ALONE_POLL_MS,
+    MEMBER_POLL_MS,
+    WAIT_FOR_TOPIC,
+    Isolation,
+    Reading,
+    signals,
+)
+from kcluster.cli.reports.search_progress import Grep
+from kcluster.client import positions
+from kcluster.client.consumer import Consumer
+from kcluster.client.driver import Transport
+from kcluster.client_core.places import ConsumerRecord
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
+from kcluster.observe.files.record_json import for_terminal, json_line
+from kcluster.observe.files.record_template import Template, format_record, parse_template
+
+if TYPE_CHECKING:
+    from kcluster.registry.schema_records import Decoder
+
+app = typer.Typer()
+
+
+_GROUP_ERRORS = {
+    ErrorCode.INCONSISTENT_GROUP_PROTOCOL:
+        "group {group} is a share group, which needs --share, or it uses neither the range nor the"
+        " cooperative-sticky assignor",
+    ErrorCode.GROUP_MAX_SIZE_REACHED: "group {group} has reached its maximum number of members",
+    ErrorCode.INVALID_GROUP_ID: "{group!r} cannot be the name of a group",
+}  # fmt: skip
+
+
+class Output(enum.StrEnum):
+    TEXT = "text"
+    JSONL = "jsonl"
+
+
+class Ack(enum.StrEnum):
+    ACCEPT = "accept"
+    RELEASE = "release"
+    REJECT = "reject"
+
+
+@app.command()
+def consume(
+    topics: list[str] = argument("TOPIC...", "Topics to read."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    group: str | None = option(
+        "-g, --group GROUP",
+        "Join this consumer group: share the partitions with its other members, and start"
+        " at its committed offsets.",
+    ),
+    share: str | None = option(
+        "--share GROUP",
+        "Join this share group, and read the topics as a queue: each record goes to one member.",
+    ),
+    ack: Ack | None = option(
+        "--ack",
+        "With --share, what to do with each printed record. accept, the default: it is done."
+        " release: it is delivered again. reject: it is given up.",
+    ),
+    start: str | None = option(
+        "--from POSITION",
+        "Where to start: start, end, an offset, -100 (the last 100 records of each"
+        " partition), @12:00, @2026-01-31T12:00, or @-5m. The default is end, and with --grep"
+        " start. With -g, this applies only to partitions without a committed offset."
+        " With --share, it is start or end, and applies only to a new group.",
+    ),
+    text: str | None = option(
+        "--grep TEXT",
+        "Print only records that have this text in their key, their value or a header. It is no"
+        " pattern, and upper and lower case differ.",
+    ),
+    ignores_case: bool = flag("--ignore-case", "With --grep, ignore upper and lower case."),
+    count: int | None = option("-n, --count N", "Exit after N records are printed.", min=1),
+    partition: list[int] | None = option(
+        "-p, --partition N", "Read only this partition; can be repeated.", min=0
+    ),
+    rate: float | None = option(
+        "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
+    ),
+    exit_at_end: bool = flag("-e, --exit", "Exit when the end of all partitions is reached."),
+    output_format: Output = option(
+        "-o, --output", "text: print values only. jsonl: print whole records as JSON.", Output.TEXT
+    ),
+    template: str | None = option(
+        "-f, --format TEXT",
+        "Format of a record: %t topic, %p partition, %o offset, %k key, %s value,"
+        " %T timestamp in ms, %h headers, %d delivery count, \\n newline, \\t tab.",
+    ),
+    isolation_level: Isolation = option(
+        "--isolation-level",
+        "read_committed: leave out records of aborted transactions, and wait for the"
+        " end of open ones. read_uncommitted: print all records.",
+        Isolation.READ_UNCOMMITTED,
+    ),
+    decode: Decodes = True,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Read records from topics.
+
+    With -g, offsets are committed after the records have been printed, so each record is printed
+    at least once by a member of the group. With --share, each record is acknowledged after it has
+    been printed.
+
+    With a schema registry, values of Avro, JSON Schema and Protobuf are printed as JSON, and
+    --grep also searches that JSON. The option -f prints the stored bytes. On a terminal, control
+    characters in records are printed as escapes.
+
+    \b
+    kcluster consume orders --from start -e
+    kcluster consume orders -g billing              # as a member of a group
+    kcluster consume jobs --share workers           # as a member of a share group
+    kcluster consume orders --grep customer-7 -e    # search the whole topic
+    kcluster consume orders -f '%p %o %k %s\\n'
+    """
+    at = where(cluster, bootstrap)
+    command = f"kcluster consume {' '.join(topics)}{at}"
+    fields = None if template is None else parse_template(template)
+    if share is not None:
+        from kcluster.cli.records import consume_share
+
+        is_committed = isolation_level is Isolation.READ_COMMITTED
+        given = {"-g": group, "-p": partition or None, "--grep": text, "-e": exit_at_end or None,
+                 "--isolation-level": is_committed or None}  # fmt: skip
+        consume_share.check(share, start, given, command)
+    elif ack is not None or "d" in (fields or ()):
+        raise InvalidInput(
+            f"{'%d' if ack is None else '--ack'} needs --share",
+            "only a share group counts deliveries and takes acknowledgements",
+            f"{command} --share GROUP",
+        )  # fmt: skip
+    position = positions.position(("end" if text is None else "start") if start is None else start)
+    if template is not None and output_format is Output.JSONL:
+        raise InvalidInput("-f and -o jsonl exclude each other", "-f prints text, not JSON",
+                         "kcluster consume TOPIC -o jsonl")  # fmt: skip
+    if group is not None and partition:
+        raise InvalidInput(
+            "-g and -p exclude each other",
+            "the group decides which partitions this member reads",
+            f"kcluster consume {' '.join(topics)} -g {quoted(group)}",
+        )
+
+    _check_grep(text, group, command, ignores_case=ignores_case)
+    decoder, grep = None, None
+    needs_schemas = decode and (fields is None or text is not None)
+    if (
+        needs_schemas
+        and (client := connection_options.registry(cluster, bootstrap, registry)) is not None
+    ):
+        from kcluster.registry import schema_records
+
+        decoder = schema_records.Decoder(client, output.note)
+    if text is not None:
+        grep = Grep(text, decoder.for_search() if decoder else None, ignores_case=ignores_case)
+    line = _line_format(fields, decoder, is_json=output_format is Output.JSONL)
+
+    def write(taken: Sequence[ConsumerRecord]) -> None:
+        output.raw(b"".join(map(line, taken)))
+
+    reading = Reading(
+        topics, position, at, write, count, rate, exits_at_end=exit_at_end,
+        isolation=isolation_level, grep=grep,
+    )  # fmt: skip
+    with following(), options.reach(cluster, bootstrap) as transport:
+        try:
+            if share is not None:
+                consume_share.prepare(reading, share, cluster, bootstrap, has_start=bool(start))
+                consume_share.read(transport, reading, share, ack or Ack.ACCEPT)
+            elif group is None:
+                _alone(transport, reading, partition)
+            else:
+                _as_member(transport, reading, group)
+        except ApiError as problem:
+            if group is not None and problem.code in _GROUP_ERRORS:
+                what = _GROUP_ERRORS[problem.code].format(group=group)
+                hint = naming("group describe", group, at)
+                raise UsageError(what, problem.code.name, hint) from None
+            # Its consumers wait for a missing topic, but not for a partition of -p.
+            refused = problem.code, str(problem), " ".join(topics), at
+            raise options.refusal(*refused, lacks_topic=not partition) from None
+        except KeyboardInterrupt:
+            reading.report()
+            raise
+
+
+def _line_format(
+    fields: Template | None, decoder: Decoder | None, *, is_json: bool
+) -> Callable[[ConsumerRecord], bytes]:
+    """The function that makes the output for a record. `fields` are those of -f."""
+    is_terminal = sys.stdout.isatty()
+    if fields is not None:
+        if not is_terminal:
+            return partial(format_record, fields)
+        # The user's own escape sequences between the fields stay, such as colours.
+        return lambda consumed: b"".join(
+            part if isinstance(part, bytes) else for_terminal(format_record([part], consumed))
+            for part in fields
+        )
+    line: Callable[[ConsumerRecord], bytes] = json_line if is_json else _value_line
+    if decoder is not None:
+        line = decoder.json_line if is_json else decoder.text
+    return (lambda consumed: for_terminal(line(consumed))) if is_terminal else line
+
+
+def _value_line(consumed: ConsumerRecord) -> bytes:
+    return (consumed.record.value or b"") + b"\n"
+
+
+def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:
+    """Raise UsageError for options that make no search. `command` begins the hints."""
+    if text == "" or (text is None and ignores_case):
+        raise InvalidInput(
+            "there is no text to search for",
+            "--ignore-case needs --grep" if text is None else "the text of --grep is empty",
+            f"{command} --grep TEXT -e",
+        )
+    if text is not None and group is not None:
+        raise InvalidInput(
+            "-g and --grep exclude each other",
+            f"group {group} would commit the records that do not match, and never get them",
+            f"{command} --grep {shlex.quote(text)} -e",
+        )
+
+
+def _alone(transport: Transport, reading: Reading, partitions: list[int] | None) -> None:
+    consumer = Consumer(transport, isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC)
+    reading.check_topics(consumer.topics)
+    with nullcontext() if reading.grep is None else reading.grep.searching(consumer):
+        for topic in reading.topics:
+            consumer.assign(topic, partitions, reading.position)
+        while not reading.is_over(consumer):
+            reading.poll(consumer, ALONE_POLL_MS)
+    if reading.grep is not None and not reading.has_all:
+        reading.grep.check_complete()
+
+
+def _as_member(transport: Transport, reading: Reading, group: str) -> None:
+    """Read as a member of a group, and leave the group at the end, also after Ctrl-C. A second
+    Ctrl-C ends the command at once."""
+    from kcluster.client_core.group_consumer import Assigned
+
+    consumer = Consumer(
+        transport, reading.topics, group=group, start=reading.position, auto_commit=False,
+        isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC,
+    )  # fmt: skip
+    is_idle = False
+    """Whether the command has printed that this member has no partition."""
+    try:
+        reading.check_topics(consumer.topics)
+        with signals() as received:
+            while not received and not reading.is_over(consumer):
+                consumer.done(reading.poll(consumer, MEMBER_POLL_MS))
+                for event in consumer.take_events():
+                    names = ", ".join(map(str, event.partitions))
+                    if not names:
+                        if not is_idle and reading.has_topics(consumer):
+                            is_idle = True
+                            output.note(
+                                f"group {group}: no partition is left for this member; it waits"
+                                " until another one leaves"
+                            )
+                        continue
+                    is_idle = False
+                    if isinstance(event, Assigned):
+                        output.note(f"group {group}: assigned {names}")
+                    else:
+                        verb = "lost" if event.is_lost else "revoked"
+                        output.note(f"group {group}: {verb} {names}")
+    finally:
+        consumer.close()
+    if received:
+        reading.report()
+        raise typer.Exit(128 + received[0])

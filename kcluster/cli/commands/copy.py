@@ -1,0 +1,167 @@
+"""`kcluster copy`: copies topics between any two Kafka clusters."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.basics import quantities
+from kcluster.cli.framework import connection_options, options, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    DryRun,
+    Format,
+    OutputFormat,
+)
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_INTERRUPTED,
+    ConnectionOptions,
+    InvalidInput,
+    UsageError,
+)
+
+if TYPE_CHECKING:
+    from kcluster.tools.copy.request import Side
+
+app = typer.Typer()
+
+EXAMPLE = "kcluster copy --from HOST:PORT orders --last 10000"
+
+
+@app.command()
+def copy(
+    topics: list[str] | None = argument(
+        "[TOPIC]...", "Topics to copy; without any, all except internal ones.", None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    source: str | None = option(
+        "--from CLUSTER", "The source: a local name, a saved name or HOST:PORT. It is only read."
+    ),
+    target: str | None = option("--to CLUSTER", "The target, given in the same way."),
+    from_config: str | None = option(
+        "--from-config FILE", "Properties file of a Kafka client, for the source."
+    ),
+    to_config: str | None = option("--to-config FILE", "Properties file for the target."),
+    from_registry: str | None = option("--from-registry URL", "Schema registry of the source."),
+    to_registry: str | None = option("--to-registry URL", "Schema registry of the target."),
+    last: int | None = option("--last N", "Only the newest N records of each topic.", min=1),
+    since: str | None = option(
+        "--since TIME", "Only records of the last TIME, such as 1h, or since @2026-01-31T12:00."
+    ),
+    key: list[str] | None = option("-k, --key KEY", "Only records with this key; can be repeated."),
+    sample: str | None = option(
+        "--sample PERCENT", "Only the records of this share of the keys, such as 1%."
+    ),
+    mask: Path | None = option("--mask FILE", "Replace personal fields by the rules in this file."),
+    strict: bool = flag(
+        "--strict", "Refuse the copy if a rule of --mask finds nothing, or a topic has no rule."
+    ),
+    no_schemas: bool = flag(
+        "--no-schemas", "Copy no schemas. Masks still read those of the source."
+    ),
+    replicas: int | None = option(
+        "-r, --replicas N", "Replicas of new topics, instead of as many as in the source.", min=1
+    ),
+    config: list[str] | None = option(
+        "-X KEY=VALUE", "Give the target's topics this setting; can be repeated."
+    ),
+    acls: bool = flag("--acls", "Also copy all ACLs, and list the users that the target lacks."),
+    follow: bool = flag("-f, --follow", "Keep copying until Ctrl-C, which completes the copy."),
+    dry_run: DryRun = False,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Copy topics between any two Kafka clusters.
+
+    It shows a plan, copies records, settings, schemas and the offsets of groups, and compares both
+    sides. Without --from or --to, that side is the cluster of -c. After an interruption, the same
+    command goes on. The exit code is 11 if the sides differ.
+
+    \b
+    kcluster copy --from prod:9092 orders --last 10000
+    kcluster copy --to kafka-1:9092 --to-config admin.properties --acls --follow
+    """
+    from kcluster.cli.reports import copy as copy_report
+    from kcluster.cli.reports import waiting
+    from kcluster.tools.copy.request import Request
+    from kcluster.tools.copy.run import copy_topics
+
+    if source is None and target is None and not (from_config or to_config):
+        why = "--from names the source and --to the target; one of them is required"
+        raise InvalidInput("a copy needs a second cluster", why, EXAMPLE)
+    request = Request(
+        topics or (),
+        last=last,
+        since=since,
+        keys=list(map(os.fsencode, key or ())),
+        sample=None if sample is None else quantities.percentage(sample, "--sample", "--sample 1%"),
+        mask=mask,
+        strict=strict,
+        schemas=not no_schemas,
+        replicas=replicas,
+        config=options.settings(config),
+        acls=acls,
+        follow=follow,
+    )
+    is_json = output_format is Format.JSON
+    with waiting.shown(), _with_our_options():
+        one = _side("--from", source, from_config, from_registry, cluster)
+        other = _side("--to", target, to_config, to_registry, cluster)
+        if to_registry and one.registry is None and not no_schemas:
+            why = "the source has no schema registry that kcluster knows"
+            raise InvalidInput("--to-registry needs --from-registry", why)
+        show_plan = partial(
+            copy_report.show_plan, source=one.name, target=other.name, request=request
+        )
+        meter = copy_report.Meter(copy_report.note_warnings if is_json else show_plan, follow)
+        report = copy_topics(one, other, request, dry_run=dry_run, watcher=meter)
+    plan, result = report.plan, report.result
+    if is_json:
+        sides = {"source": one.name, "target": other.name}
+        output.json({"schema": 1, **sides, "plan": plan, "result": result})
+    if plan.refusals:
+        raise copy_report.refusal(plan)
+    if result is None:
+        output.note("nothing was written (--dry-run)")
+        return
+    if not is_json:
+        copy_report.show_result(plan, result)
+    if not result.is_complete:
+        output.note(copy_report.INTERRUPTED)
+        raise typer.Exit(EXIT_INTERRUPTED)
+    if result.differences:
+        raise typer.Exit(EXIT_CHECK_FAILED)
+
+
+@contextmanager
+def _with_our_options() -> Iterator[None]:
+    """Replace hints about the options with which other commands sign in."""
+    try:
+        yield
+    except UsageError as error:
+        if isinstance(error.hint, ConnectionOptions):
+            error.hint = "the settings of TLS and the sign-in in --from-config or --to-config FILE"
+        raise
+
+
+def _side(flag: str, name: str | None, file: str | None, url: str | None, cluster: str) -> Side:
+    """The cluster that the option `flag` and those that begin like it name."""
+    from kcluster.tools.copy.request import Side
+
+    if name == "":
+        raise InvalidInput(f"{flag} is empty", "it needs a name or HOST:PORT")
+    if name is None and file is None:
+        name = cluster
+    brokers, registry = connection_options.side(name, file, url, flag)
+    name = name or str(brokers.where)
+    words = ["-b" if ":" in name else "-c", name, *(["--client-config", file] if file else [])]
+    return Side(name.split(",")[0], brokers, registry, shlex.join(words))

@@ -1,0 +1,53 @@
+"""`kcluster doctor`: check this machine and a cluster for problems."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.basics.model import counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.errors import EXIT_UNHEALTHY
+
+if TYPE_CHECKING:
+    from kcluster.processes.check_machine import Finding
+
+app = typer.Typer()
+
+
+@app.command()
+def doctor(
+    cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
+) -> int:
+    """Check this machine and a cluster for problems.
+
+    Each check prints ✓ (no problem), ! (may become a problem) or ✗ (a problem). The exit code is 10
+    when there is a ✗. A missing extra is a !, with the command that installs it. `doctor` itself
+    changes nothing.
+
+    \b
+    kcluster doctor -c dev
+    """
+    from kcluster.processes.check_cluster import check_cluster
+    from kcluster.processes.check_machine import OK, WARNING, WRONG, check_machine
+    from kcluster.processes.workdir import data_home, locate
+
+    locate(cluster)  # raises UsageError for an invalid name before anything is printed
+    findings: list[Finding] = []
+    for checks in (check_machine(data_home()), check_cluster(cluster)):
+        for finding in checks:
+            findings.append(finding)
+            if output_format is not Format.JSON:
+                output.finding(finding.verdict, finding.check, finding.text, finding.hint)
+    wrong = sum(finding.verdict == WRONG for finding in findings)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "cluster": cluster, "checks": findings})
+    else:
+        warned = sum(finding.verdict == WARNING for finding in findings)
+        fine = sum(finding.verdict == OK for finding in findings)
+        output.note(
+            f"{counted(fine, 'check')} passed, {counted(warned, 'warning')}, {wrong} failed"
+        )
+    return EXIT_UNHEALTHY if wrong else 0

@@ -1,0 +1,194 @@
+"""`kcluster dump-segment`: print the content of a replica's files, also of damaged ones."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import typer
+
+from kcluster.basics.model import printable
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import Format, OutputFormat
+from kcluster.cli.framework.parameters import argument, flag
+from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, UsageError
+
+if TYPE_CHECKING:
+    from kcluster.observe.files.dump import Entry
+    from kcluster.observe.files.dump_log import Batch, Flaw
+
+app = typer.Typer()
+
+
+LISTING = "kcluster segments -o wide"
+
+BATCH_LINE = "{:>10} {:>21} {:>6} {:>5} {:>14} {:>17} {:<6} {:<23} {:>8} {}"
+BATCH_COLUMNS = ("POSITION", "OFFSETS", "COUNT", "EPOCH", "PRODUCER:EPOCH", "SEQUENCES", "CODEC",
+                 "LAST TIMESTAMP", "BYTES", "CRC")  # fmt: skip
+
+
+@app.command("dump-segment")
+def dump_segment(
+    file: list[Path] = argument(
+        "FILE...", "Files of a broker; kcluster segments -o wide lists them."
+    ),
+    records: bool = flag("--records, -r", "For .log files: print each record as well."),
+    output_format: OutputFormat = Format.TABLE,
+) -> int:
+    """Show the content of log files.
+
+    It prints record batches, indexes, checkpoints and snapshots. A file must have its original
+    name, which shows what kind of file it is.
+
+    The exit code is 11 if a file is damaged. The output then says where the damage begins.
+
+    \b
+    kcluster segments orders-0 -o wide         # lists the files
+    kcluster dump-segment --records 00000000000000000000.log
+    """
+    from kcluster.observe.files.dump import dump, kind_of
+
+    for path in file:
+        _check(path, kind_of(path.name))
+    is_damaged = False
+    shown: list[dict[str, Any]] = []
+    for path in file:
+        try:
+            entries = dump(path, with_records=records)
+            if output_format is Format.JSON:
+                found = _as_values(path, kind_of(path.name), entries)
+                shown.append(found)
+                is_damaged |= bool(found["damage"])
+                continue
+            if len(file) > 1:
+                output.line(f"{path}  ({kind_of(path.name)})")
+            flaws: list[Flaw] = []
+            for line in _lines(entries, flaws, is_wide=output_format is Format.WIDE):
+                output.line(line)
+            is_damaged |= bool(flaws)
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise UsageError(
+                f"cannot read {path}", error.strerror or str(error), LISTING
+            ) from error
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "files": shown})
+    return EXIT_CHECK_FAILED if is_damaged else 0
+
+
+def _check(path: Path, kind: str) -> None:
+    from kcluster.observe.files.dump import NAMES
+
+    if not path.exists():
+        raise InvalidInput(f"there is no file {path}", "kcluster segments -o wide lists all files",
+                         LISTING)  # fmt: skip
+    if path.is_dir():
+        hint = f"kcluster dump-segment {shlex.quote(str(path))}/*.log"
+        raise InvalidInput(f"{path} is not a file", "it is a directory", hint)
+    if not path.is_file():
+        raise InvalidInput(f"{path} is not a file", "it is a device, a socket or a pipe", LISTING)
+    if not kind:
+        raise InvalidInput(
+            f"the kind of file cannot be told from the name {path.name}",
+            f"known are {', '.join(NAMES)}",
+            LISTING,
+        )
+
+
+def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any]:
+    from kcluster.observe.files.dump_log import Flaw, Remark
+
+    found: dict[str, Any] = {
+        "file": str(path), "kind": kind, "bytes": path.stat().st_size,
+        "entries": [], "damage": [], "remarks": [],
+    }  # fmt: skip
+    for entry in entries:
+        if isinstance(entry, Flaw):
+            found["damage"].append(entry)
+        elif isinstance(entry, Remark):
+            found["remarks"].append(entry.remark)
+        else:
+            found["entries"].append(entry)
+    return found
+
+
+# --- as text --------------------------------------------------------------------------------
+
+
+def _lines(entries: Iterator[Entry], flaws: list[Flaw], *, is_wide: bool) -> Iterator[str]:
+    """The lines to print, one entry at a time, because a file may have many. Damaged entries are
+    also added to `flaws`."""
+    from kcluster.observe.files.dump import Fact
+    from kcluster.observe.files.dump_log import Batch, Flaw, Remark
+
+    headed: type | None = None
+    for entry in entries:
+        match entry:
+            case Flaw():
+                flaws.append(entry)
+                yield f"✗ byte {entry.position}: {entry.damage}"
+            case Remark():
+                yield f"! {entry.remark}"
+            case Batch():
+                if headed is not Batch:
+                    yield BATCH_LINE.format(*BATCH_COLUMNS).rstrip()
+                yield from _batch_lines(entry, is_wide=is_wide)
+            case Fact():
+                yield f"{entry.name}: {_plain(entry.value)}"
+            case _:
+                names = entry.__struct_fields__
+                if headed is not type(entry):
+                    yield _columns([name.upper().replace("_", " ") for name in names])
+                values = [getattr(entry, name) for name in names]
+                if "timestamp" in names:
+                    at = names.index("timestamp")
+                    values[at] = output.moment(values[at])
+                yield _columns(values)
+        headed = type(entry) if not isinstance(entry, Flaw | Remark) else headed
+
+
+def _columns(values: list[Any]) -> str:
+    return "  ".join(f"{value!s:>20}" for value in values)
+
+
+def _batch_lines(batch: Batch, *, is_wide: bool) -> Iterator[str]:
+    has_producer = batch.producer_id >= 0
+    flags = ["control"] * batch.is_control + ["transactional"] * batch.is_transactional
+    flags += ["log-append-time"] * batch.is_log_append_time
+    crc = "ok" if batch.is_crc_ok else "WRONG"
+    if is_wide:
+        crc += f" {batch.crc:08x}  from {output.moment(batch.base_timestamp)}"
+    yield BATCH_LINE.format(
+        batch.position,
+        f"{batch.base_offset}-{batch.last_offset}",
+        batch.count,
+        batch.leader_epoch,
+        f"{batch.producer_id}:{batch.producer_epoch}" if has_producer else "-",
+        f"{batch.base_sequence}-{batch.last_sequence}" if has_producer else "-",
+        batch.codec,
+        output.moment(batch.max_timestamp) if batch.max_timestamp >= 0 else "-",
+        batch.size,
+        " ".join([crc, *flags]),
+    )
+    yield from map(_record_line, batch.records or [])
+
+
+def _record_line(record: dict[str, Any]) -> str:
+    words = [f"{record['offset']:>12}"]
+    if record["timestamp"] >= 0:
+        words.append(str(output.moment(record["timestamp"])))
+    for name, value in record.items():
+        if name not in ("offset", "timestamp"):
+            words.append(f"{name}={_plain(value)}")
+    return "           | " + " ".join(words)
+
+
+def _plain(value: Any) -> str:
+    """A value as text on one line, with control characters escaped."""
+    if isinstance(value, dict | list):
+        value = msgspec.json.encode(value).decode()
+    return "null" if value is None else printable(str(value))

@@ -1,0 +1,120 @@
+"""`kcluster env`: print what Kafka clients and kcluster commands need to use a cluster."""
+
+from __future__ import annotations
+
+import enum
+import os
+import shlex
+import sys
+from pathlib import Path
+
+import typer
+
+from kcluster.basics.command_hints import naming
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    cluster_option,
+)
+from kcluster.cli.framework.parameters import option
+from kcluster.errors import UsageError
+
+app = typer.Typer()
+
+
+class Shell(enum.StrEnum):
+    SH = "sh"
+    BASH = "bash"
+    ZSH = "zsh"
+    FISH = "fish"
+
+
+class Client(enum.StrEnum):
+    """The language, or the library, of a program that connects."""
+
+    JAVA = "java"
+    PYTHON = "python"
+    NODE = "node"
+    GO = "go"
+    LIBRDKAFKA = "librdkafka"
+
+
+@app.command()
+def env(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    shell: Shell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),
+    user: str | None = option(
+        "--user NAME", "User that signs in (admin by default, if the cluster has sign-in)."
+    ),
+    client: Client | None = option(
+        "--for", "Print settings to paste into a program, in its language."
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Print environment variables or settings for programs.
+
+    KAFKA_BOOTSTRAP_SERVERS has the bootstrap address for Kafka clients. With TLS and sign-in, there
+    are also KAFKA_SECURITY_PROTOCOL, KAFKA_SSL_CA_LOCATION, KAFKA_SASL_MECHANISM,
+    KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD. SCHEMA_REGISTRY_URL has the address of a schema
+    registry. With the other variables, all kcluster commands in the same shell use this cluster.
+
+    --for prints the settings of Kafka's own clients (java), kafka-python, KafkaJS (node), franz-go
+    or librdkafka, which the clients for most other languages use.
+
+    \b
+    eval "$(kcluster env)"                     # bash, zsh
+    kcluster env --shell fish | source         # fish
+    kcluster env --user alice --for java > client.properties
+    """
+    from kcluster.processes.workdir import data_home, locate
+    from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
+    from kcluster.supervisor_client.find import running_cluster
+
+    try:
+        settings = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
+    except UnknownPassword as error:
+        from kcluster.cli.commands.user import exists
+        from kcluster.supervisor_client.passwords import ADMIN
+
+        if not exists(user or ADMIN, cluster):
+            raise
+        raise UsageError(
+            error.what,
+            "the user exists, but kcluster keeps only the passwords that it has set. To keep the"
+            " present one, give it with --password-file",
+            naming("user password", user or ADMIN, f" -c {cluster}"),
+            error.exit_code,
+        ) from None
+    if client is not None:
+        from kcluster.supervisor_client import pasted_settings
+
+        output.document(getattr(pasted_settings, client.value)(settings))
+        return
+    variables = settings.environment | {
+        "KCLUSTER_CLUSTER": cluster,
+        "KCLUSTER_DIRECTORY": str(locate(cluster).absolute()),
+    }
+    if "KCLUSTER_HOME" in os.environ:
+        variables["KCLUSTER_HOME"] = str(data_home().absolute())
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "env": variables})
+        return
+    if shell is None:
+        is_fish = Path(os.environ.get("SHELL", "")).name == "fish"
+        shell = Shell.FISH if is_fish else Shell.SH
+    for name, value in variables.items():
+        output.document(_line(name, value, shell))
+    if sys.stdout.isatty():
+        command = f"kcluster env{cluster_option(cluster)}"
+        way = f"{command} --shell fish | source" if shell is Shell.FISH else f'eval "$({command})"'
+        output.note(f"to set them in this shell: {way}")
+
+
+def _line(name: str, value: str, shell: Shell) -> str:
+    if shell is Shell.FISH:
+        quoted = value.replace("\\", "\\\\").replace("'", "\\'")
+        return f"set -gx {name} '{quoted}'"
+    return f"export {name}={shlex.quote(value)}"

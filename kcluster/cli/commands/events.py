@@ -1,0 +1,166 @@
+"""`kcluster events`: print the events of a cluster, past ones and new ones."""
+
+from __future__ import annotations
+
+import enum
+import sys
+from collections import deque
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from pathlib import Path
+from typing import NamedTuple
+
+import typer
+
+from kcluster.basics.clock import time_of_day
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, process_ids, wall_time_ago
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.signal_handlers import following
+from kcluster.errors import InvalidInput, NotRunning
+from kcluster.observe.local_time import clock
+from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
+
+app = typer.Typer()
+
+POLL_MS = 1_000
+"""How long one request to the supervisor waits for new events."""
+
+
+class EventFormat(enum.StrEnum):
+    TABLE = "table"
+    JSONL = "jsonl"
+
+
+class Filter(NamedTuple):
+    """Which events to print."""
+
+    types: frozenset[str]
+    """Empty for all types."""
+    topic: str
+    """Empty for all topics."""
+    partition: int
+    """-1 for all partitions."""
+    brokers: frozenset[int]
+    """Empty for all processes."""
+    since_ms: int
+    """Earliest wall time, in ms since 1970."""
+
+    def matches(self, event: ClusterEvent) -> bool:
+        return (
+            (not self.types or event.type in self.types)
+            and (not self.topic or event.topic == self.topic)
+            and (self.partition < 0 or event.partition == self.partition)
+            and (not self.brokers or event.broker in self.brokers or event.process in self.brokers)
+            and event.at_ms >= self.since_ms
+        )
+
+
+@app.command()
+@following()
+def events(
+    what: str | None = argument(
+        "[TOPIC[-PARTITION]]", "Only events of this topic or partition.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    follow: bool = flag("-f, --follow", "Keep running, and print new events."),
+    lines: int = option("-n, --lines N", "How many of the newest events to print.", 50, min=0),
+    types: str | None = option(
+        "--type TYPE,...", f"Only events of these types: {', '.join(TYPES)}."
+    ),
+    broker: list[str] | None = option(
+        "--broker ID|coordinator|controller",
+        "Only events that this process reported, or that are about it.",
+    ),
+    since: str | None = option("--since TIME", "Only events of the last TIME, such as 10m or 2h."),
+    output_format: EventFormat = option("-o, --output", "Output format.", EventFormat.TABLE),
+) -> None:
+    """Show what happened in a cluster.
+
+    Events are process starts and ends, leader elections, ISR changes, new segments and more.
+
+    \b
+    kcluster events -f --type election,isr     # watch the brokers react to a failure
+    """
+    from kcluster.supervisor_client.find import holder, recorded_cluster
+
+    directory, cluster_file = recorded_cluster(cluster)
+    if follow and holder(directory) is None:
+        raise NotRunning(
+            f"cluster {cluster} is not running",
+            "there are no new events to wait for",
+            f"kcluster events -c {cluster}",
+        )
+    wanted = _filter(
+        what, types, process_ids(broker, [each.id for each in cluster_file.brokers]), since
+    )
+    last = -1
+    kept: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
+    for event in _journal(directory):
+        last = event.seq
+        if wanted.matches(event):
+            kept.append(event)
+    if lines:
+        _note_loss(directory, wanted, kept[0].at_ms if len(kept) == lines else wanted.since_ms)
+    _print(kept, output_format, cluster_file.first_id)
+    if follow:
+        _print(
+            filter(wanted.matches, _new_events(cluster, last)), output_format, cluster_file.first_id
+        )
+
+
+def _filter(what: str | None, types: str | None, brokers: list[int], since: str | None) -> Filter:
+    chosen = frozenset(word.strip().lower() for word in (types or "").split(",") if word.strip())
+    if unknown := sorted(chosen - TYPES.keys()):
+        raise InvalidInput(
+            f"there is no event type {unknown[0]!r}", f"types are {', '.join(TYPES)}", "--type isr"
+        )
+    topic, dash, number = (what or "").rpartition("-")
+    is_partition = bool(dash and topic) and number.isdigit()
+    topic, partition = (topic, int(number)) if is_partition else (what or "", -1)
+    return Filter(chosen, topic, partition, frozenset(brokers), wall_time_ago(since))
+
+
+def _journal(directory: Path) -> Iterator[ClusterEvent]:
+    from kcluster.processes.journal import read_events
+
+    return read_events(directory / "logs")
+
+
+def _note_loss(directory: Path, wanted: Filter, since_ms: int) -> None:
+    """Say so if the journal has lost events that may belong to the output, which goes back to the
+    wall time `since_ms`."""
+    complete = first_after_loss(_journal(directory))
+    if complete is None:
+        return
+    oldest = next(_journal(directory), complete)
+    if wanted.types and wanted.types <= LASTING_TYPES:
+        if oldest.seq > 1 and since_ms < oldest.at_ms:
+            output.note(f"the journal is full: events before {clock(oldest.at_ms)} are gone")
+    elif since_ms < complete.at_ms:
+        text = f"the journal is full: events before {clock(complete.at_ms)} are gone"
+        if oldest.seq < complete.seq:
+            text += f", except for those of the types {', '.join(sorted(LASTING_TYPES))}"
+        output.note(text)
+
+
+def _new_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
+    """Events after the one with the number `last`, as they happen."""
+    from kcluster.supervisor_client.find import connect
+
+    with connect(cluster) as control:
+        yield from chain.from_iterable(control.follow(last, POLL_MS))
+
+
+def _print(events: Iterable[ClusterEvent], output_format: EventFormat, first_id: int) -> None:
+    for event in events:
+        if output_format is EventFormat.JSONL:
+            output.document(to_line(event, first_id).decode().rstrip())
+        else:
+            output.data(_line_of(event))
+
+
+def _line_of(event: ClusterEvent) -> str:
+    by = f"   [broker {event.process}]" if event.process >= 0 and event.topic else ""
+    at = time_of_day(event.at_ms)
+    return f"{at}  {event.type.upper():<10} {event.subject:<16} {event.text}{by}"

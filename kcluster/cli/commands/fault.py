@@ -1,0 +1,289 @@
+"""`kcluster fault ...`: break a part of the cluster that keeps running otherwise."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+import typer
+
+from kcluster.cli.commands.brokers import All, Ids, check_ids
+from kcluster.cli.framework import output
+from kcluster.cli.framework.numbers import percentage, size
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    broker_ids,
+    milliseconds,
+    process_ids,
+)
+from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from kcluster.wire.faults import Fault
+
+app = typer.Typer(
+    name="fault",
+    help="""Break a part of a cluster that keeps running otherwise.
+
+A fault lasts until `kcluster heal`, until the time of --for has passed, or until the cluster is
+stopped. Several faults can be active at the same time.
+""",
+    no_args_is_help=True,
+)
+
+Drop = Annotated[bool, shared("--drop", "Lose messages. This is the default.")]
+Delay = Annotated[str | None, shared("--delay TIME", "Deliver messages this much later.")]
+Rate = Annotated[
+    str | None, shared("--rate BYTES", "Transfer at most this much per second, such as 100k.")
+]
+Share = Annotated[
+    str | None, shared("--share PERCENT", "Affect only this share of the messages, such as 10%.")
+]
+ForTime = Annotated[str | None, shared("--for TIME", "End the fault after this time.")]
+
+
+@app.command()
+def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
+    """List the active faults.
+
+    \b
+    kcluster fault ls
+    """
+    from kcluster.supervisor_client.find import connect
+
+    with connect(cluster) as control:
+        active = control.describe().faults
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "faults": active})
+    elif active:
+        now_ms = time.time_ns() // 1_000_000
+        rows = [
+            [
+                fault.number,
+                f"{fault.kind} {fault.target}",
+                fault.effect,
+                output.duration(max(0, now_ms - fault.since_ms)),
+                None if fault.ends_ms is None else output.duration(max(0, fault.ends_ms - now_ms)),
+            ]
+            for fault in active
+        ]
+        output.table(["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN"], rows, numbers=["NUMBER"])
+    else:
+        output.note("no fault is active; to begin one: kcluster fault --help")
+
+
+@app.command()
+def link(
+    between: str | None = argument(
+        "LINK", "The two sides, as broker ids: 1-2, 1,2/3, 1-coordinator or 1-all.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    one_way: bool = flag("--one-way", "Affect only messages from the left to the right."),
+    drop: Drop = False,
+    delay: Delay = None,
+    reorder: bool = flag(
+        "--reorder",
+        "Delay each message by a random time up to --delay, so that later ones overtake it.",
+    ),
+    rate: Rate = None,
+    repeat: bool = flag("--repeat", "Deliver messages twice."),
+    share: Share = None,
+    for_time: ForTime = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Lose, delay or repeat messages between processes.
+
+    The processes keep their connections to clients. A link in quotes can also name its direction:
+    '1>2' is the same as 1-2 with --one-way.
+
+    \b
+    kcluster fault link 1-2 --for 10s
+    kcluster fault link 1,2/3,coordinator      # a split: the two sides do not hear each other
+    kcluster fault link 2-all --delay 200ms --share 10%
+    """
+    from kcluster.wire.faults import LINK_EXAMPLE, parse_link
+
+    if between is None:
+        raise InvalidInput(
+            "fault link needs the two sides of a link",
+            "the shell takes 1>2 for a redirection to a file, unless it is in quotes",
+            LINK_EXAMPLE,
+        )
+    fault = parse_link(between)
+    fault = msgspec.structs.replace(
+        fault,
+        is_one_way=fault.is_one_way or one_way,
+        drop=drop or not (delay or rate or repeat or reorder),
+        delay_ms=_ms(delay),
+        reorder=reorder,
+        bytes_per_s=_rate(rate),
+        repeat=repeat,
+        share=_share(share),
+    )
+    _begin(cluster, fault, for_time, output_format)
+
+
+@app.command()
+def clients(
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    all: All = False,
+    drop: Drop = False,
+    delay: Delay = None,
+    rate: Rate = None,
+    close: bool = flag("--close", "Close connections in the middle of an answer."),
+    only: str = option(
+        "--only requests|answers", "Affect only requests, or only their answers.", default=""
+    ),
+    share: Share = None,
+    for_time: ForTime = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Lose or delay what clients and brokers send each other.
+
+    A client whose answer is lost does not know whether its request was carried out. TCP transfers
+    all bytes in order or none, so a connection stands still after a loss, until the fault ends.
+
+    \b
+    kcluster fault clients 2 --delay 200ms
+    kcluster fault clients --all --close --share 1%
+    kcluster fault clients 2 --only answers    # requests are carried out, and nobody is told
+    """
+    from kcluster.wire.faults import ClientFault
+
+    check_ids(ids, "fault clients", is_enough=all)
+    fault = ClientFault(
+        [] if all else broker_ids(ids),
+        only.lower(),
+        close=close,
+        drop=drop or not (delay or rate or close),
+        delay_ms=_ms(delay),
+        bytes_per_s=_rate(rate),
+        share=_share(share),
+    )
+    _begin(cluster, fault, for_time, output_format)
+
+
+@app.command()
+def request(
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    api: str = option(
+        "--api NAME", "Only requests of this API, such as Produce or JoinGroup.", default=""
+    ),
+    topic: str = option("--topic NAME", "Only requests for this topic.", default=""),
+    client_id: str | None = option("--client-id ID", "Only requests of clients with this id."),
+    error: str = option(
+        "--error NAME", "The error, such as NOT_LEADER_OR_FOLLOWER or 6.", default=""
+    ),
+    delay: str | None = option("--delay TIME", "Answer this much later."),
+    no_answer: bool = flag("--no-answer", "Never answer, so that the client has to give up."),
+    close: bool = flag("--close", "Close the connection in place of an answer."),
+    after: bool = flag("--after", "Let the request take effect first."),
+    first: int = option("--first N", "Begin with the N-th request.", 1, min=1),
+    times: int | None = option("--times N", "End the fault after N requests.", min=1),
+    share: Share = None,
+    for_time: ForTime = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Answer requests with an error, late, or not at all.
+
+    Without the ids of brokers, all brokers do so, and each counts the requests that it receives.
+    Without --after, a request fails before it takes effect.
+
+    \b
+    kcluster fault request --api Produce --topic orders --error NOT_LEADER_OR_FOLLOWER --times 3
+    kcluster fault request --api Produce --after --no-answer --times 1   # written, not confirmed
+    kcluster fault request 2 --delay 500ms --share 10%
+    """
+    from kcluster.wire.names import api_key, error_code
+    from kcluster.wire.request_fault import RequestFault
+
+    fault = RequestFault(
+        brokers=broker_ids(ids),
+        api=api_key(api) if api else None,
+        topic=topic,
+        client_id=client_id,
+        error=error_code(error) if error else 0,
+        delay_ms=_ms(delay),
+        no_answer=no_answer,
+        close=close,
+        after=after,
+        first=first,
+        times=times or 0,
+        share=_share(share),
+    )
+    _begin(cluster, fault, for_time, output_format)
+
+
+@app.command()
+def disk(
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    all: All = False,
+    full: bool = flag("--full", "Leave no free space."),
+    slow: str | None = option("--slow TIME", "Let each write and sync take this much longer."),
+    error: str = option(
+        "--error NAME", "Let each write and sync fail with this error: EIO.", default=""
+    ),
+    topic: str = option(
+        "--topic TOPIC[-PARTITION]", "Affect only files of this topic.", default=""
+    ),
+    for_time: ForTime = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Fill, slow down or break the disks of brokers.
+
+    A log that cannot be written takes no more records until its broker has started anew. When the
+    fault ends, such brokers are restarted. To lose unsynced data: kcluster kill-broker --power-loss
+
+    \b
+    kcluster fault disk 2 --full --for 30s
+    kcluster fault disk 2 --slow 50ms
+    kcluster fault disk --all --error EIO --topic orders
+    """
+    from kcluster.wire.faults import DiskFault
+
+    check_ids(ids, "fault disk", is_enough=all)
+    fault = DiskFault(
+        # The supervisor knows whether 0 is a broker.
+        [] if all else process_ids(ids, [0]),
+        full,
+        error.upper(),
+        _ms(slow),
+        topic,
+    )
+    _begin(cluster, fault, for_time, output_format)
+
+
+def _ms(time: str | None) -> int:
+    return 0 if time is None else milliseconds(time)
+
+
+def _rate(rate: str | None) -> int:
+    return 0 if rate is None else size(rate, "--rate", "--rate 100k")
+
+
+def _share(share: str | None) -> float:
+    return 1.0 if share is None else percentage(share, "--share", "--share 10%")
+
+
+def _begin(cluster: str, fault: Fault, for_time: str | None, output_format: Format) -> None:
+    """Begin a fault of any kind, and print its number."""
+    from kcluster.supervisor_client.find import connect
+    from kcluster.wire import control as c
+
+    for_ms = None if for_time is None else milliseconds(for_time)
+    with connect(cluster) as control:
+        [active] = control.command(c.SetFault(fault, for_ms)).faults
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "faults": [active]})
+    else:
+        until = "" if for_ms is None else f", for {output.duration(for_ms)}"
+        output.tick(f"fault {active.number}: {active.text}{until}")
+        output.note(f"to end it: kcluster heal {active.number}")

@@ -1,0 +1,400 @@
+"""`kcluster group ...`: show, configure, reset and delete consumer groups and share groups."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import msgspec
+import typer
+
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.kafka import (
+    admin_of,
+    as_objects,
+    coordinators_admin,
+    note_deleted,
+    ranges,
+    refusing,
+    where,
+)
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    IfExists,
+    OutputFormat,
+    settings,
+)
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.records import options as records
+from kcluster.cli.reports.settings import alter_configs, corrected, print_configs
+from kcluster.client.admin import Admin
+from kcluster.client.resetting import new_offsets, refuse_active
+from kcluster.client_core.group_operations import try_delete_groups
+from kcluster.client_core.results import SHARE, Group
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
+
+app = typer.Typer(
+    name="group",
+    help="Show and change consumer groups and share groups.",
+    no_args_is_help=True,
+)
+
+
+SCHEMA = 1
+"""Version of the JSON output. It rises when a field changes its meaning."""
+
+Names = Annotated[list[str], argument("GROUP...", "Names of groups.")]
+Name = Annotated[str, argument("GROUP", "Name of the group.")]
+
+
+def _no_group(name: str, at: str) -> UsageError:
+    return NotFound(
+        f"there is no group {name}", "no broker has a group of this name", f"kcluster group ls{at}"
+    )
+
+
+def _described(
+    admin: Admin, names: Sequence[str], at: str, *, with_offsets: bool = True
+) -> list[Group]:
+    found = admin.describe_groups(names, with_offsets=with_offsets)
+    existing = {group.group for group in found}
+    for name in names:
+        if name not in existing:
+            raise _no_group(name, at)
+    return found
+
+
+@app.command()
+def ls(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """List consumer groups and share groups.
+
+    \b
+    kcluster group ls
+    """
+    with coordinators_admin(cluster, bootstrap) as admin:
+        found = admin.describe_groups(with_offsets=False)
+    rows = [
+        {
+            "group": group.group,
+            "state": group.state,
+            "protocol": group.protocol,
+            "members": len(group.members) if group.are_members_known else None,
+            "coordinator": group.coordinator,
+            "protocol_type": group.protocol_type,
+            "type": group.type,
+            "epoch": group.epoch,
+            "assignment_epoch": group.assignment_epoch,
+        }
+        for group in found
+    ]
+    if output_format is Format.JSON:
+        output.json({"schema": SCHEMA, "groups": rows})
+        return
+    if not rows:
+        output.note("no groups; start one with kcluster consume TOPIC -g GROUP")
+        return
+    columns = ["GROUP", "TYPE", "STATE", "PROTOCOL", "EPOCH", "MEMBERS", "COORDINATOR"]
+    output.table(
+        columns,
+        [[row[name.lower()] or None for name in columns[:4]]
+         + [row["epoch"], row["members"], row["coordinator"]] for row in rows],
+        numbers=columns[4:],
+    )  # fmt: skip
+
+
+@app.command()
+def describe(
+    names: Names,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Show committed offsets, lag and members of groups.
+
+    A share group has start offsets in place of committed ones. In a cluster of this machine, its
+    records in flight are shown too: how often each was delivered, and who holds its lock.
+
+    \b
+    kcluster group describe billing
+    """
+    with coordinators_admin(cluster, bootstrap) as admin:
+        found = _described(admin, names, where(cluster, bootstrap))
+    in_flight = {}
+    if shared := [group.group for group in found if group.type == SHARE]:
+        from kcluster.cli.reports import share_group
+
+        if connection_options.is_local(bootstrap):
+            in_flight = {
+                name: share_group.in_flight(cluster, name).get(name, {}) for name in shared
+            }
+    if output_format is Format.JSON:
+        groups = [msgspec.structs.asdict(group) for group in found]
+        for fields in groups:
+            if fields["type"] == SHARE:
+                states = in_flight.get(fields["group"])
+                fields["in_flight"] = None if states is None else list(states.values())
+        output.json({"schema": SCHEMA, "groups": groups})
+        return
+    columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
+    for place, group in enumerate(found):
+        if place:
+            output.data("")
+        output.data(_headline(group))
+        if group.partitions and group.type == SHARE:
+            is_wide = output_format is Format.WIDE
+            share_group.print_partitions(group, in_flight.get(group.group), is_wide=is_wide)
+        elif group.partitions:
+            rows = [
+                [p.topic, p.partition, p.committed, p.log_end, p.lag, p.member, p.host or None,
+                 p.client_id] for p in group.partitions
+            ]  # fmt: skip
+            output.table(columns, rows, numbers=columns[1:5])
+        note_deleted(
+            {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
+        )
+        if not group.are_members_known:
+            output.note(_unknown_members(group))
+        elif group.is_active and not any(p.member for p in group.partitions):
+            output.note(
+                f"no partitions are assigned to members of group {group.group}; its state is"
+                f" {group.state}"
+            )
+
+
+def _unknown_members(group: Group) -> str:
+    return f"kcluster cannot read the members of group {group.group}, whose type is {group.type}"
+
+
+def _headline(group: Group) -> str:
+    lags = [p.lag for p in group.partitions if p.lag is not None]
+    protocol = f"  {group.protocol}" if group.protocol else ""
+    if group.epoch is not None:
+        protocol += f"  epoch {group.epoch}"
+        if group.assignment_epoch != group.epoch:
+            protocol += f", assigned {group.assignment_epoch}"
+    lag = f"  lag {sum(lags):,}" if lags else ""
+    kind = "" if group.type in ("classic", "consumer") else f"  {group.type} group"
+    members = len(group.members) if group.are_members_known else "not known"
+    return (
+        f"{group.group}{kind}  {group.state}{protocol}  members {members}"
+        f"  coordinator {group.coordinator}{lag}"
+    )
+
+
+@app.command()
+def members(
+    name: Name,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Show the members of a group and their partitions.
+
+    \b
+    kcluster group members billing
+    """
+    with coordinators_admin(cluster, bootstrap) as admin:
+        [group] = _described(admin, [name], where(cluster, bootstrap), with_offsets=False)
+    if not group.are_members_known:
+        hint = naming("group describe", name, where(cluster, bootstrap))
+        raise UsageError(_unknown_members(group), "no request that it knows describes them", hint)
+    if output_format is Format.JSON:
+        members = [
+            msgspec.structs.asdict(each)
+            | {"partitions": as_objects(each.partitions), "target": as_objects(each.target)}
+            for each in group.members
+        ]
+        output.json({"schema": SCHEMA, "group": name, "state": group.state, "members": members})
+        return
+    if not group.members:
+        output.note(f"group {name} has no members; its state is {group.state}")
+        return
+    columns = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS", "ASSIGNED"]
+    rows = [
+        [each.member, each.instance_id, each.client_id, each.host or None,
+         len(each.partitions), ranges(each.partitions) or None] for each in group.members
+    ]  # fmt: skip
+    if group.epoch is None or group.type == SHARE:
+        output.table(columns, rows, numbers=["PARTITIONS"])
+        return
+    more = [
+        [each.epoch, each.protocol, None if each.is_reconciled else ranges(each.target) or "none"]
+        for each in group.members
+    ]
+    output.table(
+        [*columns, "EPOCH", "PROTOCOL", "TARGET"],
+        [row + rest for row, rest in zip(rows, more, strict=True)],
+        numbers=["PARTITIONS", "EPOCH"],
+    )
+
+
+@app.command()
+def config(
+    name: Name,
+    pairs: list[str] | None = option("-X KEY=VALUE", "Set a group setting; can be repeated."),
+    removed: list[str] | None = option(
+        "-d, --delete KEY", "Set a setting back to its default; can be repeated."
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Show the settings of a group, or change them.
+
+    The group does not have to exist yet.
+
+    \b
+    kcluster group config jobs -X share.auto.offset.reset=earliest
+    kcluster group config jobs -o wide
+    """
+    changes = settings(pairs)
+
+    def hint(error: ApiError) -> str:
+        options = corrected("group", changes, removed or [], error) or " -o wide"
+        return naming("group config", name, f"{options}{where(cluster, bootstrap)}")
+
+    with admin_of(cluster, bootstrap) as admin:
+        if changes or removed:
+            with refusing(f"the settings of group {name} were not changed", hint):
+                alter_configs(admin, "group", name, changes, removed or [])
+            output.tick(f"group {name} changed")
+        with refusing(f"cannot read the settings of group {name}", ""):
+            configs = admin.configs(name, "group")
+    print_configs("group", name, configs, output_format)
+
+
+@app.command()
+def reset(
+    name: Name,
+    topic: list[str] | None = option(
+        "--topic TOPIC[:P,P]",
+        "Reset only this topic, or these partitions of it; can be repeated. By default"
+        " all partitions with a committed offset are reset.",
+    ),
+    to: str | None = option(
+        "--to POSITION", "New position: earliest, latest, an offset, @2026-01-31T12:00, or @-5m."
+    ),
+    shift: int | None = option("--shift N", "Move offsets forward by N records, or back: -100."),
+    share: bool = flag("--share", "If the group does not exist, create it as a share group."),
+    dry_run: bool = flag("--dry-run", "Only show the new offsets, and change nothing."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Change the committed offsets of a group.
+
+    The group must not have members. A share group gets new start offsets, and forgets which later
+    records it has accepted. With --topic, a group that does not exist is created.
+
+    \b
+    kcluster group reset billing --to start --dry-run
+    kcluster group reset billing --topic orders --shift -100
+    kcluster group reset jobs --share --topic orders --to earliest
+    """
+    if (to is None) == (shift is None):
+        raise InvalidInput(
+            "group reset needs either --to or --shift",
+            "--to sets a position, and --shift moves the committed offset",
+            naming("group reset", name, " --to earliest --dry-run"),
+        )  # fmt: skip
+    target = records.position(to, "--to start") if to is not None else shift or 0
+    at = where(cluster, bootstrap)
+    with coordinators_admin(cluster, bootstrap) as admin:
+        committed = {}
+        for group in admin.describe_groups([name]) if topic else _described(admin, [name], at):
+            if share and group.type != SHARE:
+                why = f"its type is {group.type}; leave out --share, or choose another name"
+                hint = f"kcluster group ls{at}"
+                raise InvalidInput(f"group {name} is not a share group", why, hint)
+            share = group.type == SHARE
+            refuse_active(group, naming("group members", name, at))
+            committed = {
+                TopicPartition(p.topic, p.partition): p.committed for p in group.partitions
+            }
+        wanted = _wanted(admin, topic, at) if topic else sorted(committed)
+        plan = new_offsets(admin, wanted, committed, target)
+        if plan and not dry_run:
+            admin.commit(name, plan, share=share)
+    rows = [{**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in wanted]
+    if output_format is Format.JSON:
+        output.json({"schema": SCHEMA, "group": name, "dry_run": dry_run, "partitions": rows})
+        return
+    columns = ["TOPIC", "PARTITION", "BEFORE", "AFTER"]
+    output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
+    if dry_run:
+        output.note("nothing was changed; run it without --dry-run to change the offsets")
+    else:
+        output.tick(f"group {name}: offsets of {counted(len(plan), 'partition')} reset")
+
+
+def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]:
+    """The partitions that `--topic` names: TOPIC for all of its partitions, TOPIC:0,2 for some."""
+    wanted: set[TopicPartition] = set()
+    for text in texts:
+        name, colon, indexes = text.partition(":")
+        try:
+            [described] = admin.topics([name])
+        except ApiError as error:
+            raise records.refusal(error.code, "", name, at) from None
+        there = [TopicPartition(name, each.index) for each in described.partitions]
+        if not colon:
+            wanted.update(there)
+            continue
+        for index in indexes.split(","):
+            if not index.strip().isdecimal():
+                raise InvalidInput(
+                    f"--topic {text!r}: {index!r} is not a partition number",
+                    "partitions are numbered from 0",
+                    f"--topic {name}:0,2",
+                )  # fmt: skip
+            tp = TopicPartition(name, int(index))
+            if tp not in there:
+                what = f"topic {name} has partitions 0 to {len(there) - 1}"
+                why = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
+                raise NotFound(what, why, f"kcluster topic describe {name}{at}")
+            wanted.add(tp)
+    return sorted(wanted)
+
+
+@app.command()
+def delete(
+    names: Names,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+    if_exists: IfExists = False,
+) -> None:
+    """Delete groups and their offsets.
+
+    The groups must not have members. If one of them cannot be deleted, the others still are.
+
+    \b
+    kcluster group delete billing
+    """
+    with coordinators_admin(cluster, bootstrap) as admin:
+        names = list(dict.fromkeys(names))
+        errors = admin.do(try_delete_groups(names))
+        deleted = [name for name in names if name not in errors]
+        for name in deleted:
+            output.tick(f"group {name} deleted")
+        for name, error in errors.items():
+            if error.code is ErrorCode.NON_EMPTY_GROUP:
+                hint = naming("group members", name, where(cluster, bootstrap))
+                why = "it has members; stop them first"
+                raise UsageError(f"group {name} was not deleted", why, hint)
+            if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+                raise error
+            if not if_exists:
+                raise _no_group(name, where(cluster, bootstrap))
+            output.note(f"there is no group {name}")
+    if output_format is Format.JSON:
+        output.json({"schema": SCHEMA, "deleted": deleted})

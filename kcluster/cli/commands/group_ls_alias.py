@@ -1,0 +1,16 @@
+"""`kcluster groups`: a short form of `kcluster group ls`."""
+
+from __future__ import annotations
+
+import typer
+
+from kcluster.cli.commands import group
+
+HELP = """List consumer groups and share groups.
+
+\b
+kcluster groups
+"""
+
+app = typer.Typer()
+app.command("groups", hidden=True, help=HELP)(group.ls)

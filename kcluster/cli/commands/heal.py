@@ -1,0 +1,74 @@
+"""`kcluster heal`: end faults, and bring back what they have cut off."""
+
+from __future__ import annotations
+
+import typer
+
+from kcluster.cli.commands.brokers import Timeout
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument
+from kcluster.cli.reports.recovery import recoveries_shown
+from kcluster.errors import InvalidInput
+from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.process_commands import process_names
+from kcluster.wire import control as c
+
+app = typer.Typer()
+
+
+@app.command()
+def heal(
+    numbers: list[str] | None = argument(
+        "[all|NUMBER]...", "Numbers of faults; without any, all.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = "30s",
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """End faults that `kcluster fault` has begun.
+
+    Without a number, paused brokers are resumed, too, and brokers are restarted whose logs have
+    failed. Brokers that were killed or stopped stay down: `kcluster start-broker --all` starts
+    them.
+
+    \b
+    kcluster heal
+    kcluster heal 2
+    """
+    command = c.Heal(_numbers(numbers or []), milliseconds(timeout))
+    with connect(cluster) as control, recoveries_shown(control):
+        done = control.command(command)
+        down = [info.id for info in control.states() if info.state in ("killed", "stopped")]
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "healed": done.faults})
+        return
+    for fault in done.faults:
+        output.tick(f"fault {fault.number} has ended: {fault.text}")
+    if done.ids:
+        output.tick(f"{process_names(done.ids)}: running")
+    if not done.faults and not done.ids:
+        output.note("no fault was active")
+    if down and not command.numbers:
+        output.note(f"still down: {process_names(down)}; to start: kcluster start-broker --all")
+
+
+def _numbers(words: list[str]) -> list[int]:
+    """The numbers of the faults to heal; none for all."""
+    texts = [text.strip().lower() for word in words for text in word.split(",")]
+    if "all" in texts:
+        return []
+    for text in texts:
+        if not (text.isascii() and text.isdigit() and len(text) < 10):
+            raise InvalidInput(
+                f"{text!r} is not the number of a fault",
+                "each active fault has a number, which `kcluster fault ls` shows",
+                "kcluster heal",
+            )
+    return [int(text) for text in texts]

@@ -1,0 +1,109 @@
+"""`kcluster learn`: the course, on the page Learn of the screen."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import typer
+
+from kcluster.basics import command_hints, interpreter
+from kcluster.basics.model import COORDINATOR, counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.signal_handlers import following
+from kcluster.errors import UsageError
+from kcluster.supervisor_client.find import connect
+
+app = typer.Typer()
+
+OWN_CLUSTER: Final = "learn"
+"""The cluster that is started when there is none that the lessons can use."""
+
+BROKERS_MIN: Final = 3
+"""The lessons kill two brokers, and the third one goes on."""
+
+
+@app.command()
+def learn(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    lessons: Path | None = option("--lessons DIR", "Use the lessons in this directory."),
+    is_list: bool = flag("--list", "List the lessons, and which ones you have finished."),
+    text: bool = flag("--text", "Carry out the lessons as plain text, without the screen."),
+    ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
+) -> None:
+    """Learn in short lessons how Kafka works, on a real cluster.
+
+    Each lesson asks you to do something, notices that it happened, and explains it with the figures
+    of your cluster. The lessons use topics of their own, whose names begin with learn-. If the
+    cluster has fewer than three brokers or does not run, a cluster for the course is started.
+
+    \b
+    kcluster learn
+    kcluster learn --list
+    kcluster learn --text
+    """
+    from kcluster.cli.commands.top import show, why_no_tui
+    from kcluster.tools.learn import files, progress
+
+    found = files.read_all(lessons or files.shipped())
+    if is_list:
+        done = progress.load(progress.path_of()).done
+        output.table(
+            ["LESSON", "TITLE", "DONE"],
+            [[number, each.lesson.title, "yes" if each.name in done else None]
+             for number, each in enumerate(found, 1)],
+            numbers=["LESSON"],
+        )  # fmt: skip
+        return
+    if text:
+        from kcluster.cli.reports.lesson import carry_out
+
+        name = _usable(cluster)
+        with following(has_children=True):
+            carry_out(name, found)
+        output.note(f"cluster {name} is still running; to stop it: kcluster down")
+        return
+    problem = why_no_tui()
+    if problem:
+        raise UsageError("the screen needs a terminal", problem, "kcluster learn --text")
+    name = _usable(cluster)
+    from kcluster.tui.pages.learn import Learn
+
+    Learn.directory = lessons
+    show(name, is_ascii=ascii, first="Learn")
+
+
+def _usable(cluster: str) -> str:
+    """This cluster if it has enough brokers, or else one for the course, which is started if it
+    does not run."""
+    brokers = _brokers(cluster)
+    if brokers >= BROKERS_MIN:
+        return cluster
+    if _brokers(OWN_CLUSTER) < BROKERS_MIN:
+        if brokers:
+            output.note(f"cluster {cluster} has only {counted(brokers, 'broker')}")
+        output.note(f"starting a cluster of {BROKERS_MIN} brokers for the course: {OWN_CLUSTER}")
+        start = [
+            "up", "-c", OWN_CLUSTER, "--brokers", str(BROKERS_MIN), "--any-port",
+            "--detach", "--quiet",
+        ]  # fmt: skip
+        done = subprocess.run(
+            interpreter.command("kcluster.cli.main", *start), env=interpreter.environment(),
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False,
+        )  # fmt: skip
+        if done.returncode:
+            raise typer.Exit(done.returncode)
+    command_hints.remember(["-c", OWN_CLUSTER])
+    return OWN_CLUSTER
+
+
+def _brokers(cluster: str) -> int:
+    """The number of its brokers; 0 when it does not run."""
+    try:
+        with connect(cluster) as control:
+            return sum(state.id != COORDINATOR for state in control.states())
+    except UsageError:
+        return 0

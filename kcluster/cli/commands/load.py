@@ -1,0 +1,216 @@
+"""`kcluster load`: write and read records, then check every replica for lost ones."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Acks,
+    AcksOption,
+    Bootstrap,
+    ClusterName,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, command_of, exit_code, show
+from kcluster.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from kcluster.tools.chaos.load.run import Progress
+    from kcluster.tools.chaos.reports.report import Figures
+
+app = typer.Typer()
+
+PLAIN_TICKS = 20
+"""Ticks of the load between two progress lines without a terminal: 5 seconds."""
+JSON_TICKS = 2
+"""Ticks between two progress lines as JSON: half a second."""
+
+
+@app.command()
+def load(
+    context: typer.Context,
+    topic: str = option(
+        "-t, --topic NAME", "Topic to write to; created if it does not exist.", "load"
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    acks: AcksOption = Acks.ALL,
+    idempotent: bool = option(
+        "--idempotent/--no-idempotent",
+        "Whether producers are idempotent; only with --acks all.",
+        default=True,
+    ),
+    transactions: bool = flag(
+        "--transactions", "Write in transactions, abort some of them, and read with read_committed."
+    ),
+    rate: float = option(
+        "--rate RATE", "Records per second: 500, 10k; 0 for no limit.", 1000, min=0
+    ),
+    duration: str = option("--duration TIME", "How long to write: 10s, 5m; 0 until Ctrl-C.", "10s"),
+    size: int = option("--size BYTES", "Size of each value: 100, 1k.", 100, min=1, max=900_000),
+    producers: int = option("--producers N", "Number of producers.", 1, min=1, max=100),
+    readers: int | None = option(
+        "--readers N", "Number of consumers: 1, or 2 with --group or --share.", min=0, max=100
+    ),
+    group: str | None = option("-g, --group GROUP", "Consumer group that the readers join."),
+    share: bool = flag(
+        "--share", "Read as a queue, in a new share group: accept most records, and release some."
+    ),
+    partitions: int = option(
+        "-p, --partitions N", "Partitions of a new topic.", 6, min=1, max=1000
+    ),
+    replication_factor: int | None = option(
+        "-r N",
+        "Replicas of each partition of a new topic; by default 3, or one per broker if"
+        " there are fewer.",
+        min=1,
+    ),
+    settle: str = option(
+        "--settle TIME", "How long to wait at the end until all replicas are in sync.", "60s"
+    ),
+    progress: bool = flag("--progress", "With -o json: print a line of figures twice a second."),
+    output_format: VerdictOutput = VerdictFormat.TABLE,
+) -> int:
+    """Write and read records, and report lost ones.
+
+    You can kill brokers while it runs. At the end it reads every replica. The exit code is 11 if an
+    acknowledged record is missing, also where --acks 1 allows that, or if records are duplicated or
+    out of order although Kafka's guarantees exclude that. With --transactions, it is also 11 if a
+    transaction is committed only in part, or if a record of an aborted one can be read. With
+    --share, it is also 11 if a record is delivered after its confirmed acceptance or too often, or
+    is archived too early.
+
+    `kcluster chaos report` shows the result again, also as a page with a time line.
+
+    \b
+    kcluster load --duration 30s --rate 5000 -g readers
+    kcluster load --transactions --producers 3
+    kcluster load --share --readers 4 --partitions 2
+    """
+    from kcluster.cli.reports import waiting
+    from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
+    from kcluster.tools.chaos.load.run import run_load
+
+    if output_format is VerdictFormat.JSON:
+        output.be_quiet()
+    duration_ms = milliseconds(duration)
+    plan = LoadPlan(
+        topic=topic,
+        partitions=partitions,
+        replication_factor=replication_factor,
+        acks=acks.number,
+        rate=rate or None,
+        duration_s=duration_ms / 1000 if duration_ms else None,
+        size=size,
+        producers=producers,
+        readers=(2 if share or group is not None else 1) if readers is None else readers,
+        group=group,
+        is_idempotent=idempotent,
+        has_transactions=transactions,
+        settle_s=milliseconds(settle) / 1000,
+        has_share_group=share,
+    )
+    if transactions and (acks is not Acks.ALL or not idempotent):
+        raise InvalidInput(
+            "--transactions needs --acks all and --idempotent",
+            "otherwise a committed transaction could lack records, or have them twice",
+            "kcluster load --transactions",
+        )
+    if share and group is not None:
+        raise InvalidInput(
+            "--share and --group exclude each other",
+            "the load makes a share group of its own, because it has to know all members",
+            "kcluster load --share",
+        )
+    if (share or group is not None) and not plan.readers:
+        name = "--share" if share else "--group"
+        raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
+    task = LoadTask(
+        plan, command_of(context), cluster, bootstrap, connection_options.target(cluster, bootstrap)
+    )
+    printer = _ProgressPrinter(
+        as_json=progress and output_format is VerdictFormat.JSON, has_transactions=transactions
+    )
+    with waiting.shown():
+        report = run_load(task, printer.print, interrupts)
+    show(report, output_format)
+    return exit_code(report)
+
+
+@contextmanager
+def interrupts() -> Iterator[threading.Event]:
+    """An event that the first Ctrl-C or SIGTERM sets, to end the writing. A second one raises
+    KeyboardInterrupt."""
+    interrupted = threading.Event()
+
+    def note(number: int, _: object) -> None:
+        if interrupted.is_set():
+            raise KeyboardInterrupt
+        interrupted.set()
+
+    with handling((signal.SIGINT, signal.SIGTERM), note):
+        yield interrupted
+
+
+class _ProgressPrinter:
+    def __init__(self, *, as_json: bool, has_transactions: bool) -> None:
+        self._as_json = as_json
+        self._has_transactions = has_transactions
+        self._is_live = sys.stderr.isatty()
+        self._ticks = 0
+        self._recent = 0
+        """The records that were acknowledged since the last line, which was at `_printed_s`."""
+        self._printed_s = 0.0
+
+    def print(self, progress: Progress) -> None:
+        from kcluster.tools.chaos.load.run import WritingEnded
+
+        if isinstance(progress, str):
+            output.note(progress)
+        elif isinstance(progress, WritingEnded):
+            if self._is_live:
+                output.live("")
+            output.note(self._line(progress.figures, progress.figures.acknowledged, 0.0))
+        else:
+            self._tick(progress)
+
+    def _tick(self, figures: Figures) -> None:
+        self._ticks += 1
+        self._recent += figures.recent
+        if self._as_json and not self._ticks % JSON_TICKS:
+            output.json(figures)
+        if self._is_live or not self._ticks % PLAIN_TICKS:
+            line = self._line(figures, self._recent, self._printed_s)
+            output.live(line) if self._is_live else output.note(line)
+            self._recent, self._printed_s = 0, figures.seconds
+
+    def _line(self, figures: Figures, records: int, since_s: float) -> str:
+        """The rate in the line is that of `records` since `since_s`."""
+
+        def ms(value: float | None) -> str:
+            return "-" if value is None else output.duration(value)
+
+        parts = [
+            f"{figures.seconds:.0f} s",
+            f"{records / max(figures.seconds - since_s, 0.001):,.0f}/s",
+            f"p50 {ms(figures.p50_ms)}",
+            f"p99 {ms(figures.p99_ms)}",
+            f"acknowledged {figures.acknowledged:,}",
+            f"in flight {figures.under_way:,}",
+            f"{'not committed' if self._has_transactions else 'unknown'} {figures.unknown:,}",
+            f"gap {ms(figures.longest_gap_ms)}",
+        ]
+        if figures.failed:
+            parts.append(f"failed {figures.failed:,}")
+        return "  ".join(parts)

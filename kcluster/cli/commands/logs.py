@@ -1,0 +1,104 @@
+"""`kcluster logs`: print the log messages of the processes, merged by time."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import typer
+
+from kcluster.basics.clock import time_of_day
+from kcluster.basics.model import CONTROLLER_NAMES
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.signal_handlers import following
+from kcluster.errors import NotFound
+from kcluster.processes.workdir import process_name
+from kcluster.supervisor_client.find import recorded_cluster
+
+app = typer.Typer()
+
+FOLLOW_S = 0.1
+TAIL_BYTES = 4 << 20
+"""How much of the end of each log file is read. Larger values of `-n` print no more than that."""
+
+
+@app.command()
+@following()
+def logs(
+    who: list[str] | None = argument(
+        "[ID|coordinator|controller|supervisor|registry]...",
+        "Processes whose logs to print; all by default.",
+        default=None,
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    follow: bool = flag("-f, --follow", "Keep running, and print new lines."),
+    lines: int = option("-n, --lines N", "How many of the newest lines to print.", 50, min=0),
+) -> None:
+    """Show log messages of the processes of a cluster.
+
+    \b
+    kcluster logs 2 coordinator -f
+    """
+    directory, cluster_file = recorded_cluster(cluster)
+    valid = [
+        "supervisor",
+        "coordinator",
+        *(process_name(broker.id) for broker in cluster_file.brokers),
+    ]
+    if cluster_file.registry_port:
+        valid.append("registry")
+    names = [f"broker-{name}" if name.isdigit() else name for name in who or valid]
+    names = ["coordinator" if name in CONTROLLER_NAMES else name for name in names]
+    for name in names:
+        if name not in valid:
+            raise NotFound(
+                f"there is no log of {name}",
+                f"there are logs of {', '.join(valid)}",
+                "kcluster logs",
+            )
+    tails = [_Tail(directory / "logs" / f"{name}.log", name) for name in names]
+    found = sorted((line for tail in tails for line in tail.read()), key=lambda line: line[0])
+    for _, text in found[-lines:] if lines else []:
+        output.data(text)
+    while follow:
+        time.sleep(FOLLOW_S)
+        for _, text in sorted(line for tail in tails for line in tail.read()):
+            output.data(text)
+
+
+class _Tail:
+    """Reads one log file while it grows."""
+
+    def __init__(self, path: Path, name: str) -> None:
+        self._path = path
+        self._name = name
+        self._position = -1
+        self._last_ms = 0
+
+    def read(self) -> list[tuple[int, str]]:
+        """New complete lines, each with its wall time in ms. A line without a time, such as one of
+        a traceback, gets that of the line before it."""
+        try:
+            with self._path.open("rb") as file:
+                size = file.seek(0, 2)
+                if self._position < 0:
+                    self._position = max(0, size - TAIL_BYTES)
+                elif size < self._position:  # the file was rotated, and this is a new one
+                    self._position = 0
+                file.seek(self._position)
+                data = file.read(TAIL_BYTES)
+        except FileNotFoundError:
+            return []
+        end = data.rfind(b"\n") + 1
+        self._position += end
+        return [self._line(line) for line in data[:end].decode("utf-8", "replace").splitlines()]
+
+    def _line(self, line: str) -> tuple[int, str]:
+        stamp, _, text = line.partition(" ")
+        if stamp.isdigit() and len(stamp) >= 13:
+            self._last_ms = int(stamp)
+        else:
+            text = line
+        return self._last_ms, f"{time_of_day(self._last_ms)} {self._name:<12} {text}"

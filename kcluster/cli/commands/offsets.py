@@ -1,0 +1,177 @@
+"""`kcluster topic offsets` and `kcluster topic trim`: show offsets, and delete old records."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+import typer
+
+from kcluster.basics.model import TopicPartition
+from kcluster.cli.framework import kafka, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.client import trimming
+from kcluster.client.admin import Admin
+from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
+from kcluster.client_core.places import From, Place
+from kcluster.client_core.results import Offset
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
+
+app = typer.Typer()
+"""The commands of this app belong to the group `kcluster topic`."""
+
+
+Name = Annotated[
+    str, argument("NAME[-P]", "A topic, or one of its partitions: orders, or orders-0.")
+]
+
+
+@app.command()
+def offsets(
+    name: Name,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    at: str | None = option(
+        "--at @TIME",
+        "Also show the offset of the first record at or after this time: @2026-01-31T12:00, @-5m.",
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Show the offsets of a topic's partitions.
+
+    EARLIEST is the log start offset. LATEST is the offset after the last record that can be read.
+
+    \b
+    kcluster topic offsets orders --at @-5m
+    """
+    time = None if at is None else _position(at, "--at @-5m", Place.TIME)
+    with kafka.admin_of(cluster, bootstrap) as admin:
+        partitions = kafka.find_partitions(admin, [name], kafka.where(cluster, bootstrap))
+        topic = partitions[0].topic
+        with _reading_offsets(topic):
+            earliest = admin.offsets(partitions, EARLIEST)
+            latest = admin.offsets(partitions, LATEST)
+            newest = _newest(admin, partitions)
+            since = admin.offsets(partitions, time.value) if time is not None else {}
+    rows: list[dict[str, Any]] = [
+        {
+            "partition": tp.partition,
+            "leader": latest[tp].leader,
+            "earliest": earliest[tp].offset,
+            "latest": latest[tp].offset,
+            "max_timestamp_offset": _known(newest[tp].offset),
+            "max_timestamp": _known(newest[tp].timestamp),
+            **({"at": _known(since[tp].offset)} if since else {}),
+        }
+        for tp in partitions
+    ]
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "topic": topic, "partitions": rows})
+        return
+    numbers = ["PARTITION", "LEADER", "EARLIEST", "LATEST", "NEWEST"]
+    columns = [*numbers, "TIME OF NEWEST", *(["AT"] if at else [])]
+    shown = [row | {"max_timestamp": output.moment(row["max_timestamp"])} for row in rows]
+    output.table(columns, [[*row.values()] for row in shown], numbers=[*numbers, *columns[6:]])
+
+
+def _known(value: int) -> int | None:
+    return value if value >= 0 else None
+
+
+def _position(text: str, example: str, *places: Place) -> From:
+    """A position as it was typed. UsageError when its place is not in `places`."""
+    from kcluster.cli.records import options
+
+    found = options.position(text, example)
+    if found.place not in places:
+        known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
+        raise InvalidInput(f"{text!r} cannot be used here",
+                         f"it must be {' or '.join(known[place] for place in places)}",
+                         example)  # fmt: skip
+    return found
+
+
+def _newest(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, Offset]:
+    """The records with the largest timestamps. If a leader is too old to look them up, this prints
+    a note, and their offsets are -1."""
+    try:
+        return admin.offsets(partitions, MAX_TIMESTAMP)
+    except ApiError as error:
+        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+            raise
+        output.note(f"the newest records are not known: {error}")
+        return dict.fromkeys(partitions, Offset(-1, -1, -1))
+
+
+@contextmanager
+def _reading_offsets(topic: str) -> Iterator[None]:
+    """Turn an ApiError in the `with` block into a UsageError."""
+    try:
+        yield
+    except ApiError as error:
+        what = f"the offsets of topic {topic} could not be read"
+        raise Unhealthy(what, f"{error.code.name}: {error}", "kcluster status") from None
+
+
+@app.command()
+def trim(
+    name: Name,
+    before: str = option(
+        "--before POSITION",
+        "Delete the records before this position: end, an offset (for one partition), or @TIME.",
+        default=...,
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    timeout: str = option(
+        "--timeout TIME", "How long to wait until the in-sync replicas have done it.", "30s"
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Delete the oldest records of a topic.
+
+    They cannot be restored. A replica that is not in sync deletes them when it catches up.
+
+    \b
+    kcluster topic trim orders-0 --before 1000
+    """
+    position = _position(before, "kcluster topic trim --help", Place.END, Place.OFFSET, Place.TIME)
+    with kafka.admin_of(cluster, bootstrap) as admin:
+        partitions = kafka.find_partitions(admin, [name], kafka.where(cluster, bootstrap))
+        topic = partitions[0].topic
+        if position.place is Place.OFFSET and len(partitions) > 1:
+            raise InvalidInput(
+                f"--before {before} needs a single partition",
+                f"{name} has {len(partitions)} partitions, and each has its own offsets",
+                f"kcluster topic trim {name}-0 --before {before}",
+            )
+        with _reading_offsets(topic):
+            wanted = trimming.offsets_at(admin, partitions, position)
+        results = trimming.trim(admin, wanted, milliseconds(timeout)).items()
+    rows = [
+        {
+            "partition": tp.partition,
+            "before": wanted[tp],
+            "log_start": None if isinstance(each, ApiError) else _known(each),
+            "error": each.code.name if isinstance(each, ApiError) else None,
+        }
+        for tp, each in results
+    ]
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "topic": topic, "partitions": rows})
+    else:
+        columns = ["PARTITION", "BEFORE", "LOG START", "ERROR"]
+        output.table(columns, [[*row.values()] for row in rows], numbers=columns[:3])
+    for tp, each in results:
+        if isinstance(each, ApiError):
+            hint = f"kcluster topic offsets {topic}{kafka.where(cluster, bootstrap)}"
+            raise kafka.refusal(f"{tp} was not trimmed", each, hint)

@@ -1,0 +1,325 @@
+"""`kcluster produce`: write the lines of the standard input, or one value, to a topic."""
+
+from __future__ import annotations
+
+import enum
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import closing, nullcontext, suppress
+
+import typer
+
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.kafka import where
+from kcluster.cli.framework.numbers import milliseconds
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Acks,
+    AcksOption,
+    Bootstrap,
+    ClusterName,
+    RegistryUrl,
+)
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.records import options
+from kcluster.cli.records.sender import Sender
+from kcluster.client.producer import Producer
+from kcluster.client_core.producer_settings import ProducerSettings
+from kcluster.errors import ApiError, InvalidInput, UsageError
+from kcluster.observe.files import encodings
+from kcluster.observe.files.jsonl import Input, Parse, parsed
+from kcluster.observe.files.record_template import unescaped
+from kcluster.wire.compression import Compression
+from kcluster.wire.records import Header
+from kcluster.wire.schema_ids import HEADER_ENDING
+
+app = typer.Typer()
+
+TIMEOUT_MS_MAX = 0x7FFFFFFF
+"""The longest timeout that Kafka's protocol can express, over 24 days."""
+
+REGISTRY_S = 1.0
+"""How long plain records wait for the response of a registry, which is only needed for a note."""
+
+
+class InputFormat(enum.StrEnum):
+    LINES = "lines"
+    JSONL = "jsonl"
+
+
+class Codec(enum.StrEnum):
+    NONE = "none"
+    GZIP = "gzip"
+    SNAPPY = "snappy"
+    LZ4 = "lz4"
+    ZSTD = "zstd"
+
+
+@app.command()
+def produce(
+    topic: str = argument("", "Topic to write to."),
+    value: str | None = argument(
+        "",
+        "Value of a single record. Without it, each line of standard input is a record.",
+        default=None,
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    key: str | None = option("-k, --key KEY", "Key of every record."),
+    key_delimiter: str | None = option(
+        "-K, --key-delimiter TEXT",
+        "Text between key and value, such as : or \\t. A line without it is an error.",
+    ),
+    header: list[str] | None = option(
+        "-H, --header NAME=VALUE", "Header of every record; can be repeated."
+    ),
+    compression: Codec = option(
+        "-z, --compression", "How record batches are compressed.", Codec.NONE
+    ),
+    partition: int | None = option(
+        "-p, --partition N",
+        "Partition of every record. By default it is chosen by the key; records without"
+        " a key are spread over all partitions.",
+        min=0,
+    ),
+    acks: AcksOption = Acks.ALL,
+    rate: float | None = option(
+        "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
+    ),
+    input_format: InputFormat = option(
+        "-i, --input",
+        "lines: each line is a value. jsonl: each line is a JSON object, as printed by"
+        " kcluster consume -o jsonl.",
+        InputFormat.LINES,
+    ),
+    encoding: str = option(
+        "--encoding NAME",
+        "Encoding of the input, such as windows-1252. auto: the encoding of its byte-order"
+        " mark, or else UTF-8. binary: bytes between newlines are written unchanged.",
+        encodings.AUTO,
+    ),
+    request_timeout: str = option(
+        "--request-timeout TIME",
+        "Send a record again when it is not acknowledged in this time.",
+        "10s",
+    ),
+    delivery_timeout: str = option(
+        "--delivery-timeout TIME", "Give up a record that is not acknowledged in this time.", "1m"
+    ),
+    idempotence: bool = option(
+        "--idempotence/--no-idempotence",
+        "Whether brokers recognise a record that is sent again, and store it once. This"
+        " needs --acks all.",
+        default=True,
+    ),
+    transaction: str | None = option(
+        "--transaction ID",
+        "Write all records in one transaction with this transactional id. It is committed"
+        " at the end of the input, and aborted by Ctrl-C.",
+    ),
+    abort: bool = flag("--abort", "Abort the --transaction at the end of the input instead."),
+    transaction_timeout: str = option(
+        "--transaction-timeout TIME",
+        "The cluster aborts a transaction that stays open for longer.",
+        "15m",
+    ),
+    schema: str | None = option(
+        "--schema SUBJECT|FILE",
+        "Encode each value, which is JSON, with the latest schema of this subject, or with this"
+        " file, which is registered as TOPIC-value.",
+    ),
+    key_schema: str | None = option(
+        "--key-schema SUBJECT|FILE", "Encode each key, as --schema does for values."
+    ),
+    message: str | None = option(
+        "--message NAME", "Protobuf message type of the values, instead of the first one."
+    ),
+    key_message: str | None = option("--key-message NAME", "Protobuf message type of the keys."),
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Write records to a topic.
+
+    A topic that does not exist is created, unless the cluster forbids that.
+
+    \b
+    kcluster produce orders hello -k greeting
+    kcluster produce orders --rate 100 < lines.txt
+    kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl
+    kcluster produce orders --schema orders-value.avsc < orders.jsonl
+    kcluster produce accounts -K : --transaction transfer
+    """
+    at = where(cluster, bootstrap)
+    delimiter = _delimiter(key_delimiter, key, input_format)
+    headers = _headers(header or [])
+    reader = encodings.LineReader(
+        encodings.codec_named(encoding),
+        is_json=input_format is InputFormat.JSONL or schema is not None,
+        source=f"kcluster produce {topic}{at}",
+    )
+    is_typed = value is None and sys.stdin is not None and sys.stdin.isatty()
+    delivery_timeout_ms = _timeout_ms("--delivery-timeout", delivery_timeout)
+    _check_transaction(transaction, acks, enable_idempotence=idempotence, aborts=abort)
+    settings = ProducerSettings(
+        acks=acks.number,
+        compression=Compression[compression.name],
+        enable_idempotence=idempotence,
+        # A line typed on a terminal is sent at once, not held back to fill a batch.
+        linger_ms=0 if value is not None or is_typed else 5,
+        delivery_timeout_ms=delivery_timeout_ms,
+        request_ms=min(delivery_timeout_ms, _timeout_ms("--request-timeout", request_timeout)),
+        transactional_id=transaction,
+        transaction_timeout_ms=_timeout_ms("--transaction-timeout", transaction_timeout),
+    )
+    key_bytes = None if key is None else os.fsencode(key)
+    parse = _parser(input_format, delimiter)
+    schemas = {"key": (key_schema, key_message), "value": (schema, message)}
+    if any(each != (None, None) for each in schemas.values()):
+        from kcluster.registry.schema_records import encoding_parser
+
+        with connection_options.required_registry(cluster, bootstrap, registry) as client:
+            parse = encoding_parser(client, topic, schemas, parse, key_bytes, output.note)
+        key_bytes = None
+    checks_subject = schema is None
+    with (
+        options.reach(cluster, bootstrap) as transport,
+        # Its background thread must not use the transport while that is closed.
+        closing(Producer(transport, settings)) as producer,
+    ):
+        is_new = f"topic {topic} did not exist, and was created; see kcluster topic ls{at}"
+        producer._on_created(lambda _: output.note(is_new))
+        sender = Sender(producer, settings, topic, at, rate)
+
+        def lines() -> Iterator[bytes]:
+            if value is not None:
+                yield os.fsencode(value)
+                return
+            is_last = False
+            while not is_last:
+                chunk = sender.read()
+                is_last = not chunk
+                yield from reader.feed(chunk, is_last=is_last)
+                if reader.problem is not None:
+                    raise reader.problem
+
+        with sender.handling_signals():
+            try:
+                with nullcontext() if transaction is None else sender.in_transaction(aborts=abort):
+                    if transaction is not None and is_typed:
+                        ends = "aborts" if abort else "commits"
+                        output.note(
+                            f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it"
+                        )
+                    for number, line in enumerate(lines(), 1):
+                        if (record := parse(line, number)) is not None:
+                            if checks_subject and _is_plain(record):
+                                checks_subject = False
+                                _note_subject(topic, cluster, bootstrap, registry)
+                            sender.send(record, key_bytes, headers, partition)
+            except KeyboardInterrupt:
+                output.note("")
+                sender.give_up()
+            except (UsageError, ApiError) as problem:
+                sender.fail(problem)
+            else:
+                sender.finish()
+
+
+def _is_plain(record: Input) -> bool:
+    """Whether a record has a value that names no schema."""
+    if not record.value or record.value[0] == 0:
+        return False
+    return not any(name.endswith(HEADER_ENDING.decode()) for name, _ in record.headers)
+
+
+def _note_subject(topic: str, cluster: str, bootstrap: str | None, url: str | None) -> None:
+    """Say so if the topic has a subject, because deserializers fail at plain values."""
+    subject = f"{topic}-value"
+    with (
+        suppress(UsageError),
+        connection_options.registry(cluster, bootstrap, url) or nullcontext() as client,
+    ):
+        if client is not None:
+            client.timeout_s, client.patience_s = REGISTRY_S, 0
+            client.version(subject)
+            output.note(
+                f"topic {topic} has the subject {subject}, but these values are written without a"
+                f" schema, so its deserializers cannot read them; --schema {subject} encodes them"
+            )
+
+
+def _timeout_ms(option: str, text: str) -> int:
+    timeout_ms = milliseconds(text)
+    if not 0 < timeout_ms <= TIMEOUT_MS_MAX:
+        raise InvalidInput(
+            f"{option} cannot be {text}", "it must be at least 1ms and at most 24d", f"{option} 10s"
+        )
+    return timeout_ms
+
+
+def _check_transaction(
+    transaction: str | None, acks: Acks, *, enable_idempotence: bool, aborts: bool
+) -> None:
+    """UsageError for options that exclude each other."""
+    if transaction is None and aborts:
+        raise InvalidInput(
+            "--abort needs --transaction", "records without a transaction cannot be aborted",
+            "--transaction ID --abort",
+        )  # fmt: skip
+    if transaction is not None and not (acks is Acks.ALL and enable_idempotence):
+        raise InvalidInput(
+            "--transaction needs --acks all and --idempotence",
+            "otherwise a committed record could be lost or stored twice",
+            "leave out --acks and --no-idempotence",
+        )  # fmt: skip
+
+
+# --- from lines to records ------------------------------------------------------------------
+
+
+def _parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
+    if input_format is InputFormat.JSONL:
+        return lambda line, number: parsed(line, number) if line.strip() else None
+    if delimiter is None:
+        return lambda line, number: Input(number, line)
+
+    def with_key(line: bytes, number: int) -> Input | None:
+        key, found, value = line.partition(delimiter)
+        if not found:
+            if not line.strip():
+                return None
+            shown = line[:60].decode("utf-8", "replace")
+            raise InvalidInput(
+                f"line {number} has no {delimiter.decode('utf-8', 'replace')!r} between key and"
+                " value",
+                f"the line is {shown!r}",
+            )
+        return Input(number, value, key)
+
+    return with_key
+
+
+def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> bytes | None:
+    if text is None:
+        return None
+    why = ""
+    if key is not None:
+        why = "-k sets the key of every record, and -K takes it from each line"
+    elif input_format is InputFormat.JSONL:
+        why = 'with -i jsonl, the key is the field "key" of the line'
+    delimiter = unescaped(text)
+    if not delimiter or b"\n" in delimiter:
+        why = "it must not be empty or contain a newline"
+    if why:
+        raise InvalidInput(f"-K {text!r} cannot be used here", why, "-K '\\t'")
+    return delimiter
+
+
+def _headers(texts: list[str]) -> list[Header]:
+    headers: list[Header] = []
+    for text in texts:
+        name, equals, value = text.partition("=")
+        if not name or not equals:
+            raise InvalidInput(f"-H {text!r} is not NAME=VALUE", "", "-H source=test")
+        headers.append((name, os.fsencode(value)))
+    return headers

@@ -1,0 +1,227 @@
+"""`kcluster quota ...`: limit the throughput and request time of clients."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from kcluster.cli.framework import output
+from kcluster.cli.framework.kafka import local_admin
+from kcluster.cli.framework.numbers import number, size
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.parameters import flag, option, shared
+from kcluster.client_core.results import ClientQuota
+from kcluster.core.metadata.quotas import (
+    CLIENT_ID,
+    CONSUMER_BYTE_RATE,
+    PRODUCER_BYTE_RATE,
+    REQUEST_PERCENTAGE,
+    USER,
+    Entity,
+    entity_of,
+)
+from kcluster.errors import InvalidInput
+
+app = typer.Typer(
+    name="quota",
+    help="""Show, set and remove quotas of clients.
+
+A quota limits what clients may use of each broker. When a client exceeds it, the broker asks it to
+wait, and reads no requests from it during that time.
+
+Only the first of these quotas applies to a client: that of its user, the default of all users, that
+of its client id, the default of all client ids. A quota for a user together with a client id comes
+before the one for the user alone. Without SASL, every user is ANONYMOUS.
+""",
+    no_args_is_help=True,
+)
+
+KEYS = {PRODUCER_BYTE_RATE: "produce", CONSUMER_BYTE_RATE: "consume", REQUEST_PERCENTAGE: "request"}
+"""The quotas, and the option that sets each."""
+DEFAULT_NAME = "(default)"
+EXAMPLE = "kcluster quota set --client-id app --produce 1M"
+
+ClientId = Annotated[
+    str | None, shared("--client-id NAME", "Quotas of clients with this client id.")
+]
+User = Annotated[str | None, shared("--user NAME", "Quotas of this user.")]
+Default = Annotated[
+    bool, shared("--default", "Quotas of all client ids without quotas of their own.")
+]
+DefaultUser = Annotated[
+    bool, shared("--default-user", "Quotas of all users without quotas of their own.")
+]
+
+
+@app.command()
+def ls(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    client_id: ClientId = None,
+    user: User = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """List quotas of all clients, or of one client id or user.
+
+    \b
+    kcluster quota ls
+    """
+    named = {CLIENT_ID: client_id, USER: user}
+    entity = {kind: name for kind, name in named.items() if name is not None}
+    with local_admin(cluster, "the quotas could not be read", "") as admin:
+        rows = sorted(admin.describe_client_quotas(entity), key=_sort_key)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "quotas": rows})
+    elif rows:
+        shown = [
+            [_shown(row.entity, kind) for kind in (USER, CLIENT_ID)]
+            + [_figure(key, row.quotas.get(key)) for key in KEYS]
+            for row in rows
+        ]
+        columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
+        output.table(columns, shown, numbers=columns[2:])
+    else:
+        output.note(f"no quotas; set one with {EXAMPLE}")
+
+
+def _sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:
+    """First quotas of users with a client id, then of users, then of client ids; defaults last."""
+    entity = row.entity
+    return [
+        (kind not in entity, entity.get(kind) is None, entity.get(kind) or "")
+        for kind in (USER, CLIENT_ID)
+    ]
+
+
+def _shown(entity: dict[str, str | None], kind: str) -> str | None:
+    if kind not in entity:
+        return None
+    name = entity[kind]
+    return DEFAULT_NAME if name is None else name
+
+
+def _figure(key: str, value: float | None) -> str | None:
+    if value is None:
+        return None
+    return f"{value:g}%" if key == REQUEST_PERCENTAGE else f"{output.size(int(value))}/s"
+
+
+@app.command(name="set")
+def set_(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    client_id: ClientId = None,
+    user: User = None,
+    default: Default = False,
+    default_user: DefaultUser = False,
+    produce: str | None = option(
+        "--produce RATE", "Maximum bytes per second to produce: 500K, 1M."
+    ),
+    consume: str | None = option(
+        "--consume RATE", "Maximum bytes per second to consume: 500K, 1M."
+    ),
+    request: str | None = option(
+        "--request PERCENT", "Maximum share of a broker's time for requests, in percent: 50, 12.5."
+    ),
+) -> None:
+    """Set quotas of a client id or a user.
+
+    Quotas that are not named are kept.
+
+    \b
+    kcluster quota set --client-id app --produce 1M --consume 2M --request 50
+    """
+    entity = _entity(client_id, user, default, default_user, EXAMPLE)
+    values = {
+        PRODUCER_BYTE_RATE: _rate("--produce", produce),
+        CONSUMER_BYTE_RATE: _rate("--consume", consume),
+        REQUEST_PERCENTAGE: _percentage(request),
+    }
+    given = {key: value for key, value in values.items() if value is not None}
+    if not given:
+        raise InvalidInput(
+            "no quota is given", "--produce, --consume or --request is required", EXAMPLE
+        )
+    _alter(cluster, entity, given, [])
+    quotas = ", ".join(f"{KEYS[key]} {_figure(key, value)}" for key, value in given.items())
+    output.tick(f"{_named(entity)}: {quotas}")
+
+
+@app.command()
+def unset(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    client_id: ClientId = None,
+    user: User = None,
+    default: Default = False,
+    default_user: DefaultUser = False,
+    produce: bool = flag("--produce", "Remove only the quota for producing."),
+    consume: bool = flag("--consume", "Remove only the quota for consuming."),
+    request: bool = flag("--request", "Remove only the quota for request time."),
+) -> None:
+    """Remove quotas of a client id or a user.
+
+    Without --produce, --consume or --request, all quotas of the client id or user are removed.
+
+    \b
+    kcluster quota unset --client-id app
+    """
+    entity = _entity(client_id, user, default, default_user, "kcluster quota unset --client-id app")
+    named = [
+        key for key, is_named in zip(KEYS, (produce, consume, request), strict=True) if is_named
+    ]
+    _alter(cluster, entity, {}, named or list(KEYS))
+    removed = ", ".join(KEYS[key] for key in named or KEYS)
+    output.tick(f"{_named(entity)}: removed {removed}")
+
+
+def _named(entity: Entity) -> str:
+    return ", ".join(
+        f"{kind} {DEFAULT_NAME if name is None else name}" for kind, name in reversed(entity)
+    )
+
+
+def _entity(
+    client_id: str | None, user: str | None, default: bool, default_user: bool, example: str
+) -> Entity:
+    twice = (default and client_id is not None) or (default_user and user is not None)
+    if twice or "" in (client_id, user):
+        raise InvalidInput(
+            "the client or user is not clear",
+            "--client-id and --default exclude each other, as do --user and --default-user"
+            if twice
+            else "a name is empty",
+            example,
+        )
+    if not (default or default_user or client_id or user):
+        raise InvalidInput(
+            "no client or user is given",
+            "--client-id, --user, --default or --default-user is required",
+            example,
+        )
+    return entity_of(None if default_user else user or "", None if default else client_id or "")
+
+
+def _rate(option: str, text: str | None) -> float | None:
+    return None if text is None else float(size(text, option, EXAMPLE))
+
+
+def _percentage(text: str | None) -> float | None:
+    if text is None:
+        return None
+    try:
+        share = float(number(text.removesuffix("%")))
+    except ValueError:
+        share = -1
+    if not 0 < share < 1e6:
+        raise InvalidInput(
+            f"--request {text!r} is not a percentage",
+            "it must be a number such as 50 or 12.5",
+            EXAMPLE,
+        )
+    return share
+
+
+def _alter(cluster: str, entity: Entity, values: dict[str, float], removed: Sequence[str]) -> None:
+    what = f"the quotas of {_named(entity)} were not changed"
+    with local_admin(cluster, what, f"kcluster quota ls -c {cluster}") as admin:
+        admin.alter_client_quotas(dict(entity), values, removed)

@@ -1,0 +1,255 @@
+"""`kcluster reassign`: move replicas to other brokers, show the progress of that, or cancel it."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.numbers import size
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    DryRun,
+    Format,
+    OutputFormat,
+    Throttle,
+    broker_ids,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.errors import (
+    InvalidInput,
+)
+
+if TYPE_CHECKING:
+    from kcluster.cluster.operations.reassigner import Cancelled, Copying, Planned, Reassigner, Step
+
+app = typer.Typer()
+
+MOVES_SHOWN = 20
+"""Number of moves that are printed without `-o wide`."""
+BAR_CHARS = 24
+"""Width of the progress bar."""
+
+REMOVES_THROTTLE = "kcluster reassign --wait, or --throttle none"
+
+
+@app.command()
+def reassign(
+    names: list[str] | None = argument(
+        "[TOPIC[-P]]...", "Topics or partitions; all if none.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    to: list[str] | None = option("--to ID", "Move all replicas to these brokers, such as 1,2,3."),
+    from_broker: list[str] | None = option(
+        "--from-broker ID", "Move replicas away from these brokers."
+    ),
+    replicas: int | None = option("-r, --replicas N", "Set the replication factor.", min=1),
+    balance: bool = flag("--balance", "Distribute replicas and leaders evenly over the brokers."),
+    file: Path | None = option(
+        "-f, --file FILE",
+        "Read the new replicas from a JSON file for Kafka's kafka-reassign-partitions; -"
+        " for standard input.",
+    ),
+    throttle: Throttle = None,
+    cancel: bool = flag(
+        "--cancel", "Cancel ongoing reassignments and restore the previous replicas."
+    ),
+    status: bool = flag("--status", "Show ongoing reassignments and their progress."),
+    dry_run: DryRun = False,
+    wait: bool = flag(
+        "--wait", "Wait until all reassignments are complete, then remove the throttle."
+    ),
+    timeout: str = option("--timeout TIME", "Longest time to wait with --wait.", "10m"),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Move replicas of partitions to other brokers.
+
+    Clients can continue meanwhile.
+
+    \b
+    kcluster reassign orders --to 1,2,3 --wait
+    kcluster reassign --balance --dry-run      # after add-broker
+    kcluster reassign --from-broker 2 --throttle 10M
+    kcluster reassign --status
+    """
+    modes = [bool(to or from_broker), balance, file is not None, cancel, status]
+    is_plan = any(modes[:3]) or replicas is not None
+    if sum(modes) > 1:
+        raise InvalidInput(
+            "these options of reassign cannot be used together",
+            "use only one of --to/--from-broker, --balance, -f, --cancel and --status",
+            "kcluster reassign --help",
+        )
+    if not (is_plan or cancel or status or wait) and throttle is None:
+        raise InvalidInput(
+            "reassign needs to know where the replicas shall go",
+            "none of --to, --from-broker, --replicas, --balance and -f is given",
+            "kcluster reassign --balance --dry-run",
+        )
+    rate = throttle_rate(throttle)
+    from kcluster.cluster.operations.reassign import choose_moves, partitions_named
+
+    with reassigner_of(cluster, output_format) as reassigner:
+        moves = []
+        if is_plan:
+            brokers = broker_ids(to), broker_ids(from_broker)
+            assignment = None if file is None else _read(file)
+            moves = choose_moves(reassigner, names or [], *brokers, replicas, assignment=assignment)
+            reassigner.start(moves, rate, is_dry_run=dry_run)
+            if dry_run:
+                return
+        elif cancel:
+            reassigner.cancel(partitions_named(names or [], reassigner.image(), cluster))
+        elif rate:
+            reassigner.throttle_ongoing(rate)
+            output.tick(f"copying is limited to {output.size(rate)}/s to and from each broker")
+        elif rate is not None:
+            was_set = reassigner.unthrottle()
+            output.tick("the throttle is removed" if was_set else "no throttle was set")
+        if wait:
+            reassigner.wait(moves, milliseconds(timeout))
+        elif status:
+            _print_status(reassigner, output_format)
+        elif throttle is not None and reassigner.throttles():
+            output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
+
+
+@contextmanager
+def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
+    """Connect a Reassigner that prints its steps."""
+    from kcluster.cluster.operations.reassigner import (
+        Cancelled,
+        Completed,
+        Copying,
+        Planned,
+        Reassigner,
+    )
+    from kcluster.cluster.process_connections import ProcessConnections
+
+    def print_step(step: Step) -> None:
+        match step:
+            case Planned():
+                _print_plan(step, output_format)
+            case Copying():
+                bar.draw(step)
+            case Completed(elapsed_s):
+                bar.close()
+                took = output.duration(elapsed_s * 1000)
+                output.tick(f"all reassignments are complete after {took}")
+            case Cancelled():
+                _print_cancelled(step, output_format)
+
+    with ProcessConnections.to(cluster) as connections, closing(_Bar()) as bar:
+        yield Reassigner(connections, print_step)
+
+
+def throttle_rate(text: str | None) -> int | None:
+    """The value of --throttle in bytes per second; 0 for "none", which removes the throttle."""
+    if text is None:
+        return None
+    if text == "none":
+        return 0
+    return size(text, "--throttle", "kcluster reassign --balance --throttle 10M")
+
+
+def _read(file: Path) -> dict[TopicPartition, list[int]]:
+    from kcluster.cluster.operations.reassignment_plan import from_json
+
+    if str(file) == "-":
+        return from_json(sys.stdin.buffer.read(), "standard input")
+    try:
+        return from_json(file.read_bytes(), str(file))
+    except OSError as error:
+        why = error.strerror or ""
+        raise InvalidInput(f"cannot read {file}", why, "kcluster reassign --help") from None
+
+
+def _print_plan(plan: Planned, output_format: Format) -> None:
+    moves, rate = plan.moves, plan.bytes_per_s
+    if output_format is Format.JSON:
+        partitions = [
+            {"topic": m.topic, "partition": m.partition, "replicas": m.target,
+             "before": m.before, "bytes": m.copy_bytes}
+            for m in moves
+        ]  # fmt: skip
+        file = {"version": 1, "partitions": partitions}  # what -f reads
+        output.json({"schema": 1, **file, "throttle": rate, "dry_run": plan.is_dry_run})
+        return
+    if not moves:
+        output.note("no replica has to be moved")
+        return
+    shown = moves if output_format is Format.WIDE else moves[:MOVES_SHOWN]
+    rows = [[str(m.tp), m.before, m.target, output.size(m.copy_bytes)] for m in shown]
+    output.table(["PARTITION", "REPLICAS", "NEW REPLICAS", "TO COPY"], rows, numbers=["TO COPY"])
+    if hidden := len(moves) - len(shown):
+        output.note(f"and {counted(hidden, 'more partition')}, which -o wide shows")
+    replicas = counted(sum(len(move.adding) for move in moves), "replica")
+    copied = output.size(sum(move.copy_bytes for move in moves))
+    limit = f", at most {output.size(rate)}/s to and from each broker" if rate else ""
+    dry = "; nothing was changed (--dry-run)" if plan.is_dry_run else ""
+    output.note(f"{counted(len(moves), 'partition')}, {replicas} to copy: {copied}{limit}{dry}")
+
+
+def _print_cancelled(step: Cancelled, output_format: Format) -> None:
+    if output_format is Format.JSON:
+        names = [str(tp) for tp in step.partitions]
+        output.json({"schema": 1, "cancelled": names, "refused": step.refused})
+    elif step.partitions:
+        output.tick(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
+    else:
+        output.note("no partition is being reassigned")
+
+
+def _print_status(reassigner: Reassigner, output_format: Format) -> None:
+    ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttles())
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "throttled": is_throttled, "partitions": ongoing})
+        return
+    if not ongoing:
+        output.note("no partition is being reassigned")
+        if is_throttled:
+            output.note(f"a throttle is still set; to remove it: {REMOVES_THROTTLE}")
+        return
+    rows = []
+    for p in ongoing:
+        copied = f"{output.size(p.copied)} of {output.size(p.size)}"
+        percent = 100 * p.copied // p.size if p.size else 0
+        rows.append([str(p.tp), p.replicas, p.adding, p.removing, copied, f"{percent} %"])
+    columns = ["PARTITION", "REPLICAS", "ADDS", "REMOVES", "COPIED", "DONE"]
+    output.table(columns, rows, numbers=["COPIED", "DONE"])
+
+
+class _Bar:
+    """A progress bar on a terminal. Partitions that are complete still count with their size."""
+
+    def __init__(self) -> None:
+        self._sizes: dict[TopicPartition, int] = {}
+        self._is_drawn = False
+
+    def draw(self, step: Copying) -> None:
+        if not sys.stderr.isatty():
+            return
+        self._is_drawn = True
+        self._sizes |= {progress.tp: progress.size for progress in step.ongoing}
+        whole = sum(self._sizes.values())
+        done = whole - sum(progress.size - progress.copied for progress in step.ongoing)
+        part = done / whole if whole else 0.0
+        filled = round(BAR_CHARS * part)
+        speed = output.size(int(done / step.elapsed_s)) if step.elapsed_s > 1 else "-"
+        output.live(
+            f"{'█' * filled}{'░' * (BAR_CHARS - filled)} {part:4.0%}  {output.size(done)} of"
+            f" {output.size(whole)}  partitions left: {len(step.ongoing)}  {speed}/s"
+        )
+
+    def close(self) -> None:
+        if self._is_drawn:
+            output.live("")
+            self._is_drawn = False

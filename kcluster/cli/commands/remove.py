@@ -1,0 +1,56 @@
+"""`kcluster remove-broker`: move a broker's replicas to other brokers, then remove the broker."""
+
+from __future__ import annotations
+
+import typer
+
+from kcluster.cli.commands import reassign
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    DryRun,
+    Format,
+    OutputFormat,
+    Throttle,
+    broker_ids,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.errors import InvalidInput
+
+app = typer.Typer()
+
+
+@app.command(name="remove-broker")
+def remove(
+    id: str = argument("ID", "Broker id."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    throttle: Throttle = None,
+    dry_run: DryRun = False,
+    timeout: str = option(
+        "--timeout TIME", "Longest time to wait until all replicas are moved.", "10m"
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Move a broker's replicas to other brokers, then remove it.
+
+    When the command is interrupted, run it again to continue.
+
+    \b
+    kcluster remove-broker 4
+    """
+    from kcluster.cluster.operations.remove_broker import remove_broker
+
+    chosen = broker_ids([id])
+    if len(chosen) != 1:
+        raise InvalidInput(
+            f"remove-broker {id} names several brokers",
+            "brokers are removed one at a time, because the others take over their replicas",
+            f"kcluster remove-broker {chosen[0]}",
+        )
+    rate, timeout_ms = reassign.throttle_rate(throttle), milliseconds(timeout)
+    with reassign.reassigner_of(cluster, output_format) as reassigner:
+        remove_broker(reassigner, chosen[0], rate, timeout_ms, is_dry_run=dry_run)
+    if not dry_run:
+        output.tick(f"broker {chosen[0]} is removed")

@@ -1,0 +1,75 @@
+"""`kcluster restart`: restart brokers, all at once or with `--rolling` one after another."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from functools import partial
+
+import typer
+
+from kcluster.cli.commands.brokers import brokers
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    broker_ids,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.reports.recovery import RecoveryLine, recoveries_shown
+from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.wire import control as c
+
+app = typer.Typer()
+
+
+@app.command()
+def restart(
+    ids: list[str] | None = argument("[ID]...", "Broker ids; all brokers if none.", default=None),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    rolling: bool = flag(
+        "--rolling", "Restart one broker after another, instead of all at the same time."
+    ),
+    timeout: str = option(
+        "--timeout TIME", "Longest time for each step: stop, start, and getting in sync.", "60s"
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Restart brokers, all at once or one after another.
+
+    With --rolling, clients can continue meanwhile: each broker is back in sync before the next one
+    stops.
+
+    \b
+    kcluster restart --rolling
+    kcluster restart 2 3
+    """
+    timeout_ms = milliseconds(timeout)
+    with ProcessConnections.to(cluster) as connections:
+        control = connections.control
+        chosen = broker_ids(ids) or brokers(control)
+        begun = time.monotonic()
+        steps: Sequence[object] = [{"id": id} for id in chosen]
+        with recoveries_shown(control) as line:
+            if rolling:
+                steps = rolling_restart(connections, chosen, timeout_ms, partial(_print_step, line))
+            else:
+                control.command(c.Restart(chosen, timeout_ms))
+        total_ms = round((time.monotonic() - begun) * 1000, 1)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "rolling": rolling, "ms": total_ms, "brokers": steps})
+    else:
+        output.tick(f"{len(steps)} broker(s) restarted in {output.duration(total_ms)}")
+
+
+def _print_step(line: RecoveryLine, broker: RestartedBroker) -> None:
+    line.end(broker.id)
+    output.note(
+        f"broker {broker.id}: stopped in {output.duration(broker.stop_ms)},"
+        f" started in {output.duration(broker.start_ms)},"
+        f" in sync after another {output.duration(broker.in_sync_ms)}"
+    )

@@ -1,0 +1,169 @@
+"""`kcluster run`: run a program with a cluster of its own.
+
+    kcluster run --brokers 3 --topic orders:3 -- npm test
+
+The cluster lives in a temporary directory and ends with the program, whatever ends that.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import FrameType
+
+import typer
+
+from kcluster.cli.framework import output
+from kcluster.cli.framework.broker_settings import broker_settings
+from kcluster.cli.framework.options import milliseconds, new_topic, rack_names, settings
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.start_options import (
+    FIRST_ID_MAX,
+    Acls,
+    AdvertisedHost,
+    Auth,
+    BrokerConfigs,
+    NewTopics,
+    Racks,
+    SchemaRegistry,
+    Schemas,
+    StartTimeout,
+    Tls,
+    first_broker_id,
+    has_registry,
+)
+from kcluster.errors import UsageError
+from kcluster.world.signals import ENDING_SIGNALS
+
+app = typer.Typer()
+
+EXIT_NOT_FOUND = 127
+"""The exit code of a shell for a program that it does not find."""
+
+PASSED_ON = (*ENDING_SIGNALS, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+
+
+@app.command(context_settings={"allow_interspersed_args": False})
+def run(
+    context: typer.Context,
+    program: list[str] = argument("COMMAND...", "The program and its arguments."),
+    brokers: int = option("-n, --brokers N", "Number of brokers.", 3, min=1, max=64),
+    topic: NewTopics = None,
+    env: list[str] | None = option(
+        "--env NAME",
+        "Set this environment variable to the bootstrap addresses, too; can be repeated.",
+    ),
+    port: int | None = option(
+        "-p, --port PORT",
+        "Port of the first broker; the other brokers use the next ports. By default, free"
+        " ports are chosen.",
+        min=1,
+        max=65535,
+    ),
+    host: str | None = option(
+        "--host ADDRESS,...", "Addresses on which brokers listen (127.0.0.1)."
+    ),
+    advertise: AdvertisedHost = None,
+    first_id: int | None = option(
+        "--first-id ID",
+        "Id of the first broker (1 by default); the other brokers get the next ids.",
+        min=0,
+        max=FIRST_ID_MAX,
+    ),
+    racks: Racks = None,
+    tls: Tls = None,
+    auth: Auth = None,
+    acls: Acls = None,
+    schema_registry: SchemaRegistry = None,
+    schemas: Schemas = None,
+    name: str | None = option("--name NAME", "Name of the cluster, instead of a generated one."),
+    timeout: StartTimeout = "30s",
+    config: BrokerConfigs = None,
+) -> int:
+    """Run a program with a cluster of its own.
+
+    The program gets the bootstrap addresses in KAFKA_BOOTSTRAP_SERVERS. With --tls or --auth, it
+    also gets what `kcluster env` prints for the user `admin`. With --schema-registry, it gets
+    SCHEMA_REGISTRY_URL. The kcluster commands that it runs use the same cluster. The exit code is
+    that of the program.
+
+    \b
+    kcluster run -- pytest tests/integration
+    kcluster run --brokers 1 --topic orders:3 --env BROKERS -- npm test
+    kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
+    """
+    from kcluster.cluster import Cluster
+    from kcluster.supervisor_client.wording import worded_for
+    from kcluster.tools.chaos.scenarios.program import shell_status, started_program
+
+    class OwnCluster(Cluster):
+        _reader = "run"
+
+    check_program(program, "kcluster run -- COMMAND")
+    topics = [new_topic(text) for text in topic or []]
+    with worded_for("run"):
+        options = broker_settings(settings(config)) if config else {}
+        first_id = first_broker_id(first_id, options)
+    schema_registry = has_registry(context, schema_registry, schemas)
+    with OwnCluster(
+        brokers,
+        options,
+        name=name or f"run-{os.getpid()}",
+        port=port,
+        host=host,
+        advertise=advertise,
+        first_id=first_id,
+        racks=rack_names(racks, "kcluster run --racks a,b,c -- COMMAND") if racks else None,
+        tls=tls,
+        auth=auth,
+        acls=acls,
+        schema_registry=schema_registry,
+        schemas=schemas if schema_registry else None,
+        timeout=milliseconds(timeout) / 1000,
+    ) as cluster:
+        output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
+        for topic_name, partitions, replicas in topics:
+            cluster.topic(topic_name, partitions, replicas=replicas)
+        with (
+            started_program(program, cluster, topics, env or ()) as process,
+            passing_on_signals(process),
+        ):
+            return shell_status(process.wait())
+
+
+def check_program(program: list[str], hint: str) -> None:
+    """Raise UsageError when there is no such program."""
+    if shutil.which(program[0]) is None:
+        raise UsageError(
+            f"cannot run {program[0]}",
+            "there is no such program, or it is not executable",
+            hint,
+            EXIT_NOT_FOUND,
+        )
+
+
+@contextmanager
+def passing_on_signals(process: subprocess.Popen[bytes]) -> Iterator[None]:
+    """Pass signals on to the program, so that it decides when it ends."""
+
+    def pass_on(number: int, frame: FrameType | None) -> None:
+        if number in (signal.SIGINT, signal.SIGQUIT) and _has_terminal():
+            return  # the terminal sends Ctrl-C and Ctrl-\ to the program, too
+        process.send_signal(number)
+
+    with handling(PASSED_ON, pass_on):
+        yield
+
+
+def _has_terminal() -> bool:
+    """Whether this process runs in the foreground of a terminal."""
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
+    except (OSError, ValueError):
+        return False

@@ -1,0 +1,364 @@
+"""`kcluster schema ...`: list, show, register, check and delete the schemas of a registry."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from kcluster.basics.command_hints import quoted
+from kcluster.basics.model import printable
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    IfExists,
+    OutputFormat,
+    RegistryUrl,
+)
+from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.errors import InvalidInput, NotFound
+from kcluster.registry.client import Entry, Refused
+from kcluster.registry.errors import Code
+from kcluster.registry.file_checks import CheckedFiles, compare
+from kcluster.registry.find_version import find_version
+from kcluster.registry.formats.schema import SchemaType
+from kcluster.registry.schema_files import Checked, SchemaFiles
+from kcluster.registry.subjects import LEVELS
+
+app = typer.Typer(
+    name="schema",
+    help="""List, show, register, check and delete schemas.
+
+The commands use the registry of a cluster that was started with --schema-registry, or any other
+registry with --registry URL.
+""",
+    no_args_is_help=True,
+)
+
+Subject = Annotated[
+    str | None, shared("--subject NAME", "Subject of the file, instead of the name of the file.")
+]
+Type = Annotated[
+    SchemaType | None, shared("--type", "Type of the schemas, instead of the ending of the file.")
+]
+FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
+
+SOFT_DELETED = (Code.SUBJECT_SOFT_DELETED, Code.VERSION_SOFT_DELETED)
+MISSING = (Code.NO_SUBJECT, Code.NO_VERSION, *SOFT_DELETED)
+
+
+@app.command()
+def ls(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """List the subjects, each with its latest version.
+
+    \b
+    kcluster schema ls
+    kcluster schema ls --registry https://registry.example.com -o json
+    """
+    with connection_options.required_registry(cluster, bootstrap, registry) as client:
+        entries = client.latest()
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "subjects": [_fields(each) for each in entries]})
+    elif entries:
+        rows = [
+            [
+                *(each.subject, each.type.value, each.version, each.id),
+                [reference.subject for reference in each.references or ()],
+            ]
+            for each in entries
+        ]
+        columns = ["SUBJECT", "TYPE", "VERSION", "ID", "REFERENCES"]
+        output.table(columns, rows, numbers=["VERSION", "ID"])
+    else:
+        output.note("no subjects; add one with kcluster schema register orders-value.avsc")
+
+
+@app.command()
+def show(
+    subject: str | None = argument("[SUBJECT]", "Subject, such as orders-value.", default=None),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    version: int | None = option("--version N", "Show this version, not the latest one.", min=1),
+    id: int | None = option("--id N", "Show the schema with this id, without a subject.", min=1),
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Print the text of a schema.
+
+    Its version, id and references go to standard error, so that the text can be saved as a file.
+
+    \b
+    kcluster schema show orders-value
+    kcluster schema show orders-value --version 1 > orders-value.avsc
+    """
+    if (subject, version) != (None, None) if id is not None else not subject:
+        why = "it needs either a subject, which may have a --version, or an --id"
+        raise InvalidInput("the schema is not clear", why, "kcluster schema ls")
+    more: dict[str, Any] = {}
+    with connection_options.required_registry(cluster, bootstrap, registry) as client:
+        if subject:
+            entry = find_version(client, subject, version)
+            more = {"versions": client.versions(subject), "compatibility": client.level(subject)}
+        else:
+            entry = msgspec.structs.replace(client.by_id(id or 0), id=id)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, **_fields(entry), **more, "text": entry.schema})
+        return
+    about = f"{entry.type}, id {entry.id}"
+    if more:
+        about = f"{subject}, version {entry.version}: {about}, {more['compatibility']}"
+    output.note(about)
+    for each in entry.references or ():
+        output.note(f"refers to {each.name}: {each.subject}, version {each.version}")
+    text = entry.schema
+    if entry.type is not SchemaType.PROTOBUF:
+        with contextlib.suppress(ValueError, RecursionError):
+            text = msgspec.json.format(text)
+    output.document(text.rstrip())
+
+
+@app.command()
+def register(
+    files: list[Path] = argument("FILE...", FILES),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    subject: Subject = None,
+    kind: Type = None,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Register schemas, after the files to which they refer.
+
+    The file orders-value.avsc has the subject orders-value. A schema that its subject has already
+    gets no new version.
+
+    \b
+    kcluster schema register orders-value.avsc
+    kcluster schema register order.proto --subject orders-value
+    """
+    _ensure_one_file(files, subject)
+    rows = []
+    with connection_options.required_registry(cluster, bootstrap, registry) as client:
+        found = SchemaFiles(client, files, subject, kind)
+        for note in found.notes:
+            output.note(note)
+        for each in found.register():
+            rows.append({**each._asdict(), "path": printable(str(each.path))})
+            if output_format is not Format.JSON:
+                state = "registered as" if each.is_new else "is already"
+                text = f"{each.path}: {state} version {each.version} of {each.subject}"
+                output.data(f"{text}, id {each.id}")
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "files": rows})
+
+
+@app.command()
+def check(
+    files: list[Path] = argument("FILE...", FILES),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    subject: Subject = None,
+    kind: Type = None,
+    existing: bool = flag("--existing", "Fail for a file whose subject does not exist."),
+    against: Path | None = option(
+        "--against OLD", "Compare with this file or directory, instead of a registry."
+    ),
+    level: str | None = option("--level LEVEL", "Level for --against, instead of BACKWARD."),
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Check whether schemas are compatible with their subjects.
+
+    The command registers nothing. It names each incompatibility, and exits with 1 if there is one.
+
+    \b
+    kcluster schema check orders-value.avsc --existing
+    kcluster schema check schemas/ --registry https://registry.example.com
+    kcluster schema check schemas/ --against released/schemas/ --level FULL
+    """
+    _ensure_one_file(files, subject)
+    earlier: dict[str, Path] = {}
+    same: dict[str, dict[str, list[str]]] = {}
+    if against is not None:
+        level = _level("BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"])
+        results, earlier = compare(files, against, level, subject, kind, output.note)
+    elif level is not None:
+        why = "a registry applies the level of each subject"
+        raise InvalidInput("--level needs --against", why, "kcluster schema config")
+    else:
+        with connection_options.required_registry(cluster, bootstrap, registry) as client:
+            found = CheckedFiles(client, files, subject, kind)
+            for note in found.notes:
+                output.note(note)
+            results = list(found.check())
+            same = {
+                each.subject: found.same_types(each.subject) for each in results if each.is_first
+            }
+    for each in results:
+        if existing and each.is_first:
+            each.incompatibilities.append("The subject does not exist, and --existing needs it.")
+    subjects = {each.subject for each in results}
+    only_old = [printable(str(path)) for name, path in earlier.items() if name not in subjects]
+    is_compatible = not any(each.incompatibilities for each in results)
+    if output_format is Format.JSON:
+        rows = [
+            each._asdict()
+            | {"path": printable(str(each.path)), "same_types": same.get(each.subject, {})}
+            for each in results
+        ]
+        more = {} if against is None else {"only_old": only_old}
+        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows, **more})
+    else:
+        for each in results:
+            for line in _verdict(each, earlier, same.get(each.subject, {})):
+                output.data(line)
+        for path in only_old:
+            output.data(f"! {path} has no new file, and was not compared")
+    if not is_compatible:
+        raise typer.Exit(1)
+
+
+@app.command()
+def delete(
+    subject: str = argument("SUBJECT", "Subject, such as orders-value."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    version: int | None = option("--version N", "Delete this version, not all of them.", min=1),
+    permanent: bool = flag("--permanent", "Also remove the ids, which readers of records need."),
+    if_exists: IfExists = False,
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Delete a subject, or one of its versions.
+
+    Without --permanent, the deletion is soft: records with these schemas can still be read.
+
+    \b
+    kcluster schema delete orders-value --version 2
+    kcluster schema delete orders-value --permanent
+    """
+    _ensure_named(subject)
+    name = f"subject {subject}" if version is None else f"version {version} of {subject}"
+    versions: list[int] = []
+    with connection_options.required_registry(cluster, bootstrap, registry) as client:
+        for is_permanent in (False, True) if permanent else (False,):
+            try:
+                versions = client.delete(subject, version, permanent=is_permanent)
+                output.tick(f"{name} {'permanently deleted' if is_permanent else 'soft-deleted'}")
+            except Refused as refusal:
+                if refusal.code not in MISSING:
+                    raise
+                if is_permanent != permanent:
+                    continue  # It may be soft-deleted already.
+                if if_exists:
+                    output.note(f"there is no {name}")
+                    break
+                if refusal.code in SOFT_DELETED:
+                    what, why = f"{name} is soft-deleted already", "--permanent also removes ids"
+                    raise NotFound(what, why, "kcluster schema ls") from None
+                find_version(client, subject, version)  # Its error names what exists.
+                raise
+    if output_format is Format.JSON:
+        fields = {"subject": subject, "versions": versions, "is_permanent": permanent}
+        output.json({"schema": 1, **fields})
+
+
+@app.command()
+def config(
+    subject: str | None = argument("[SUBJECT]", "Subject; without it, the registry.", default=None),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    level: str | None = option("--level LEVEL", f"Set the level: {', '.join(LEVELS)}."),
+    reset: bool = flag("--reset", "Remove the settings, so that the registry's or defaults apply."),
+    output_format: OutputFormat = Format.TABLE,
+    registry: RegistryUrl = None,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Show the level of compatibility, or change it.
+
+    The level of the registry applies to each subject that has no level of its own.
+
+    \b
+    kcluster schema config
+    kcluster schema config orders-value --level FULL
+    """
+    _ensure_named(subject)
+    level = None if level is None else _level(level, LEVELS)
+    if level and reset:
+        why = "one sets the level, and the other removes it"
+        raise InvalidInput("--level cannot be used with --reset", why)
+    with connection_options.required_registry(cluster, bootstrap, registry) as client:
+        if subject and level and subject not in client.subjects():
+            output.note(f"there is no subject {subject} yet; its versions will have this level")
+        elif subject and not level and not client.has_own_level(subject):
+            find_version(client, subject)  # A mistyped subject would show the registry's level.
+        if level or reset:
+            client.set_level(subject, level)
+            output.tick(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
+        source = "subject" if subject and client.has_own_level(subject) else "registry"
+        level = client.level(subject)
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "subject": subject, "compatibility": level, "source": source})
+    else:
+        output.table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [[subject, level, source]])
+
+
+def _ensure_named(subject: str | None) -> None:
+    """An unset variable of a script must not turn a request into one for the whole registry."""
+    if subject is not None and not subject.strip():
+        why = "a subject has a name, such as orders-value"
+        raise InvalidInput("the subject is empty", why, "kcluster schema ls")
+
+
+def _level(text: str, levels: Sequence[str]) -> str:
+    if (level := text.upper().replace("-", "_")) not in levels:
+        why = f"it has to be one of {', '.join(levels)}"
+        raise InvalidInput(f"--level {text!r} cannot be used", why, "--level BACKWARD")
+    return level
+
+
+def _verdict(
+    result: Checked, earlier: dict[str, Path], same_types: dict[str, list[str]]
+) -> Iterator[str]:
+    other = earlier.get(result.subject, result.subject)
+    if result.incompatibilities:
+        yield f"✗ {result.path} is not compatible with {other}"
+        yield from (f"  {why}" for why in result.incompatibilities)
+    elif result.is_first and earlier:
+        yield f"! {result.path} has no old file, and was not compared"
+    elif result.is_first:
+        yield f"{'!' if same_types else '✓'} {result.path} would be the first version of {other}"
+    elif result.version is not None:
+        yield f"✓ {result.path} is version {result.version} of {other}"
+    else:
+        yield f"✓ {result.path} is compatible with {other}"
+    for subject, names in same_types.items():
+        hint = f"--subject {quoted(subject)} compares the file with it"
+        yield f"  The subject {subject} also has {', '.join(names)}; {hint}."
+
+
+def _ensure_one_file(paths: list[Path], subject: str | None) -> None:
+    if subject is not None and (not subject or len(paths) > 1 or paths[0].is_dir()):
+        why = "it needs a name, and exactly one file"
+        raise InvalidInput("--subject cannot be used here", why)
+
+
+def _fields(entry: Entry) -> dict[str, Any]:
+    return {
+        "subject": entry.subject,
+        "version": entry.version,
+        "id": entry.id,
+        "type": entry.type,
+        "references": entry.references or (),
+    }

@@ -1,0 +1,146 @@
+"""`kcluster segments`: list the segment files of each replica."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import typer
+
+from kcluster.basics.model import COORDINATOR, output_id
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    process_ids,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.errors import NotFound
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from kcluster.basics.model import TopicPartition
+    from kcluster.observe.files.segments import SegmentFile
+
+app = typer.Typer()
+
+
+COLUMNS = ["PARTITION", "BROKER", "BASE OFFSET", "LAST OFFSET", "RECORDS", "SIZE", "INDEX",
+           "TIME INDEX", "AGE", "STATE", "EPOCHS"]  # fmt: skip
+WIDE_COLUMNS = ["BATCHES", "BYTES", "FIRST TIMESTAMP", "LAST TIMESTAMP", "FILE"]
+
+
+@app.command()
+def segments(
+    what: str | None = argument(
+        "[TOPIC[-PARTITION]]", "Only segments of this topic or partition.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    broker: list[str] | None = option(
+        "--broker ID|coordinator|controller", "Only the logs of this process."
+    ),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """List the segment files of each replica.
+
+    The files are read directly, so the cluster does not have to run.
+
+    INDEX and TIME INDEX are the numbers of index entries on disk. The index of an active segment is
+    written every few seconds, so it may still be empty. AGE is the age of the newest record, which
+    decides when retention deletes the segment.
+
+    \b
+    kcluster segments orders-0 --broker 1      # one replica
+    kcluster segments -o wide                  # with file names for kcluster dump-segment
+    """
+    from kcluster.observe.files.segments import read_clock, read_segments
+    from kcluster.processes.workdir import holder
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    directory, cluster_file = recorded_cluster(cluster)
+    known_ids = [each.id for each in cluster_file.brokers]
+    wanted = _wanted(directory, known_ids, process_ids(broker, known_ids), what, cluster)
+    now_ms, clock = time.time_ns() // 1_000_000, read_clock(directory)
+    found = [each for tp, id in wanted for each in read_segments(directory, id, tp, now_ms, clock)]
+    if output_format is Format.JSON:
+        listed = [
+            msgspec.structs.replace(each, broker=output_id(each.broker, cluster_file.first_id))
+            for each in found
+        ]
+        output.json({"schema": 1, "cluster": cluster, "segments": listed})
+        return
+    if not found:
+        output.note("no segments; create a topic with kcluster topic create NAME")
+        return
+    is_wide = output_format is Format.WIDE
+    columns = COLUMNS + (WIDE_COLUMNS if is_wide else [])
+    left = {"PARTITION", "STATE", "EPOCHS", "FILE"}
+    output.table(
+        columns,
+        [_row(segment, is_wide=is_wide) for segment in found],
+        numbers=[column for column in columns if column not in left],
+        is_whole=is_wide,
+    )
+    is_running = holder(directory) is not None
+    for segment in found:
+        # The end of an active segment may look damaged while its broker is writing there.
+        if segment.problem and not (segment.is_active and is_running):
+            output.note(f"{segment.path}: {segment.problem}; try kcluster verify -c {cluster}")
+
+
+def _wanted(
+    directory: Path, known_ids: list[int], brokers: list[int], what: str | None, cluster: str
+) -> list[tuple[TopicPartition, int]]:
+    """The replicas to list, as (partition, broker), sorted by partition. UsageError with exit code
+    4 for a broker or topic that does not exist."""
+    from kcluster.core.metadata.metadata_log import DIRECTORY
+    from kcluster.observe.files.segments import partitions_of
+
+    for id in brokers:
+        if id not in (COORDINATOR, *known_ids):
+            raise NotFound(
+                f"there is no broker {id}",
+                f"brokers are {', '.join(map(str, known_ids))}",
+                f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}",
+            )
+    is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
+    processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
+    there = [(tp, id) for id in processes for tp in partitions_of(directory, id)]
+    found = [(tp, id) for tp, id in there if what is None or what in (tp.topic, str(tp))]
+    if what is not None and not found:
+        topics = sorted({tp.topic for tp, _ in there})
+        raise NotFound(
+            f"there is no replica of {what}",
+            f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions",
+            f"kcluster segments -c {cluster}",
+        )
+    return sorted(found)
+
+
+def _row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
+    row: list[Any] = [
+        f"{segment.topic}-{segment.partition}",
+        "coord" if segment.broker == COORDINATOR else segment.broker,
+        segment.base_offset,
+        segment.last_offset,
+        segment.records,
+        output.size(segment.bytes),
+        segment.index_entries,
+        segment.time_index_entries,
+        None if segment.age_ms is None else output.duration(segment.age_ms),
+        "active" if segment.is_active else "damaged" if segment.problem else "sealed",
+        segment.leader_epochs,
+    ]
+    if is_wide:
+        row += [
+            segment.batches,
+            segment.bytes,
+            output.moment(segment.first_timestamp),
+            output.moment(segment.last_timestamp),
+            segment.path,
+        ]
+    return row

@@ -1,0 +1,448 @@
+"""`kcluster sim`: run simulated clusters, which use the same state machines as the real processes.
+
+--seed N              runs one seed in this process, and prints its result, or a trace with it
+--seed N --shrink     searches for the fewest faults that still cause the same failure
+--seeds N             runs many seeds in worker processes; an interrupted run can be continued
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from kcluster.basics.model import counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import Format, OutputFormat, milliseconds
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
+
+if TYPE_CHECKING:
+    from rich.progress import Progress
+
+    from kcluster.sim.results import Failed, Summary
+    from kcluster.sim.shrink import Attempt, Shrunk
+    from kcluster.sim.trial import Outcome, Trial
+
+app = typer.Typer()
+
+
+SEEDS_MAX = 10_000_000
+PROGRESS_S = 30.0
+"""Time between two progress lines without a terminal."""
+SHOWN_LINES = 12
+"""Lines of a failure's message in the summary of many seeds. `--seed` prints the whole message."""
+
+
+@app.command()
+def sim(
+    seed: int | None = option("--seed N", "Run the simulation of this seed.", min=0),
+    trace: bool = flag("--trace", "With --seed: print every change of state."),
+    shrink: bool = flag(
+        "--shrink", "With --seed: find the fewest faults that make the simulation fail."
+    ),
+    shrink_runs: int | None = option(
+        "--shrink-runs N",
+        "With --shrink: maximum number of simulations; 200 by default.",
+        min=1,
+        max=100_000,
+    ),
+    without: str = option(
+        "--without 3,7-9,12-",
+        "With --seed: leave out these faults, by their numbers in the trace.",
+        default="",
+    ),
+    seeds: int | None = option(
+        "--seeds N", "Run the simulations of N seeds.", min=1, max=SEEDS_MAX
+    ),
+    first: int | None = option("--from N", "With --seeds: the first seed; 1 by default.", min=0),
+    jobs: int | None = option(
+        "-j, --jobs N",
+        "With --seeds: number of simulations at a time; by default one per CPU core.",
+        min=1,
+        max=256,
+    ),
+    resume: Path | None = option(
+        "--resume FILE",
+        "With --seeds: store results in this file, and skip seeds that it already has.",
+    ),
+    exit_first: bool = flag("-x, --exit-first", "With --seeds: stop at the first seed that fails."),
+    fault_ms: int | None = option(
+        "--fault-ms N",
+        "How long faults happen, in ms of simulated time; 12000 by default.",
+        min=0,
+        max=3_600_000,
+    ),
+    mutant: str = option(
+        "--mutant NAME|list",
+        "Put a historical bug back, to see if the simulation finds it; list prints all.",
+        default="",
+    ),
+    share_groups: int | None = option(
+        "--share-groups N", "Number of share groups; by default the seed decides.", min=0, max=10
+    ),
+    timeout: str = option("--timeout TIME", "Maximum real time for a seed.", "5m"),
+    output_format: OutputFormat = Format.TABLE,
+) -> int:
+    """Test kcluster itself in a simulation with faults.
+
+    A simulated cluster writes and reads records while processes, disks and the network fail. Then
+    all faults end, and the cluster has to recover. The invariants of docs/guarantees.md are checked
+    after every step. A seed decides everything that happens, so each run can be repeated. The exit
+    code is 11 if a check fails.
+
+    \b
+    kcluster sim --seeds 1000                  # many simulations
+    kcluster sim --seed 7 --trace              # one simulation, with every change of state
+    kcluster sim --seed 7 --shrink             # fewer faults, same failure
+    kcluster sim --mutant list                 # the bugs that the simulation has to find
+    """
+    if output_format is Format.JSON:
+        output.be_quiet()
+    is_json = output_format is Format.JSON
+    if mutant == "list":
+        return _list_mutants(is_json=is_json)
+    if seed is None and seeds is None:
+        raise InvalidInput("no seed is given", "use --seed for one seed, or --seeds for many",
+                         "kcluster sim --seeds 100")  # fmt: skip
+    one = {"--seed": seed, "--trace": trace, "--shrink": shrink, "--without": without}
+    many = {"--seeds": seeds, "--from": first, "--jobs": jobs, "--resume": resume,
+            "--exit-first": exit_first}  # fmt: skip
+    _refuse_both(one, many)
+    _refuse_both({"--trace": trace}, {"--shrink": shrink})
+    if shrink_runs is not None and not shrink:
+        raise InvalidInput("--shrink-runs needs --shrink", "it limits the runs of --shrink",
+                         "kcluster sim --seed 7 --shrink")  # fmt: skip
+    limit_s = milliseconds(timeout) / 1000
+    if limit_s <= 0:
+        raise InvalidInput("--timeout must be more than 0", "", "--timeout 5m")
+
+    from kcluster.sim.trial import FAULT_MS, Numbers, Trial, find_mutant
+    from kcluster.world.platform import processors
+
+    trial = Trial(
+        seed or 0,
+        FAULT_MS if fault_ms is None else fault_ms,
+        str(Numbers.parse(without)),
+        find_mutant(mutant).name if mutant else "",
+        share_groups,
+    )
+    if seeds is not None:
+        start = 1 if first is None else first
+        many_seeds = range(start, start + seeds)
+        return _many(
+            trial, many_seeds, jobs or processors(), limit_s, resume,
+            is_exit_first=exit_first, is_json=is_json,
+        )  # fmt: skip
+    if shrink:
+        return _shrink(trial, shrink_runs or 200, limit_s, is_json=is_json)
+    return _one(trial, is_traced=trace, is_json=is_json)
+
+
+def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
+    given = [
+        [
+            name
+            for name, value in each.items()
+            if not (value is None or value is False or value == "")
+        ]
+        for each in (some, others)
+    ]
+    if all(given):
+        raise InvalidInput(
+            f"{given[0][0]} and {given[1][0]} exclude each other",
+            "they belong to different kinds of runs",
+            "kcluster sim --help",
+        )
+
+
+def _list_mutants(*, is_json: bool) -> int:
+    from kcluster.sim.mutants import ALL_MUTANTS
+    from kcluster.sim.results import SCHEMA
+
+    found = ALL_MUTANTS.values()
+    if is_json:
+        listed = [{"name": each.name, "breaks": each.breaks} for each in found]
+        output.json({"schema": SCHEMA, "mutants": listed})
+    else:
+        output.table(["MUTANT", "BREAKS"], [[each.name, each.breaks] for each in found])
+    return 0
+
+
+# --- one seed ---------------------------------------------------------------------------------
+
+
+def _one(trial: Trial, *, is_traced: bool, is_json: bool) -> int:
+    from kcluster.sim.trial import run
+
+    journal: list[str] = []
+    try:
+        outcome = run(trial, journal.extend)
+    except KeyboardInterrupt:
+        if is_traced and not is_json:
+            _print_lines(journal)
+        at_ms = journal[-1].split()[0] if journal else "0"
+        output.note(f"stopped at {at_ms} ms of simulated time")
+        return EXIT_INTERRUPTED
+    if is_json:
+        result = _as_json(trial, outcome)
+        output.json({**result, "trace": journal} if is_traced else result)
+    else:
+        if is_traced:
+            _print_lines(journal)
+        _print_outcome(trial, outcome)
+    return 0 if outcome.failure is None else EXIT_CHECK_FAILED
+
+
+def _print_lines(lines: list[str]) -> None:
+    if lines:
+        output.document("\n".join(lines))
+
+
+def _as_json(trial: Trial, outcome: Outcome) -> dict[str, Any]:
+    import msgspec
+
+    from kcluster.sim.results import SCHEMA
+
+    return {
+        "schema": SCHEMA,
+        **msgspec.to_builtins(outcome),
+        "fault_ms": trial.fault_ms,
+        "without": trial.without,
+        "mutant": trial.mutant,
+        "share_groups": trial.share_groups,
+        "replay": trial.command(),
+    }
+
+
+def _print_outcome(trial: Trial, outcome: Outcome) -> None:
+    what = "passed" if outcome.failure is None else f"failed: {_kinds(outcome.failure.kinds)}"
+    output.data(
+        f"seed {outcome.seed}: {what}; {outcome.simulated_ms:,} ms simulated in"
+        f" {outcome.steps:,} steps, trace {outcome.digest[:12]}"
+    )
+    output.data(f"faults: {_counts(outcome.faults)}")
+    output.data(f"rare states: {_counts(outcome.reached)}")
+    if outcome.failure is None:
+        output.data(
+            f"recovered {output.duration(outcome.converged_ms)} after the end of the faults"
+        )
+        return
+    output.document(outcome.failure.message)
+    output.data(f"replay: {trial.command('--trace')}")
+    output.note(f"find the fewest faults: {trial.command('--shrink')}")
+
+
+def _kinds(kinds: list[str]) -> str:
+    return ", ".join(kinds)
+
+
+def _counts(counts: dict[str, int]) -> str:
+    return ", ".join(f"{name} {count}" for name, count in sorted(counts.items())) or "none"
+
+
+# --- shrink -----------------------------------------------------------------------------------
+
+
+def _shrink(trial: Trial, runs_max: int, limit_s: float, *, is_json: bool) -> int:
+    from kcluster.sim.runner import Workers
+    from kcluster.sim.shrink import shrink
+
+    smallest = trial
+
+    def show(attempt: Attempt) -> None:
+        nonlocal smallest
+        if attempt.fails:
+            smallest = attempt.trial
+        output.note(
+            f"run {attempt.number}: {counted(attempt.faults, 'fault')},"
+            f" {attempt.trial.fault_ms:,} ms:"
+            f" {'same failure' if attempt.fails else 'not the same failure'}"
+        )
+
+    try:
+        with Workers(1, limit_s) as workers:
+
+            def attempt(each: Trial) -> Outcome:
+                [(_, outcome)] = workers.run([each])
+                return outcome
+
+            shrunk = shrink(trial, attempt, runs_max=runs_max, tell=show)
+    except KeyboardInterrupt:
+        output.note(f"stopped; fewest faults so far: {smallest.command('--trace')}")
+        return EXIT_INTERRUPTED
+    if is_json:
+        output.json(
+            {
+                **_as_json(shrunk.trial, shrunk.outcome),
+                "runs": shrunk.runs,
+                "is_done": shrunk.is_done,
+                "is_repeatable": shrunk.is_repeatable,
+                "first": _as_json(trial, shrunk.first),
+            }
+        )
+    else:
+        _print_shrunk(trial, shrunk, runs_max)
+    return EXIT_CHECK_FAILED
+
+
+def _print_shrunk(trial: Trial, shrunk: Shrunk, runs_max: int) -> None:
+    if not shrunk.is_done:
+        output.note(
+            f"stopped after {counted(runs_max, 'run')}; more --shrink-runs may find fewer faults"
+        )
+    if not shrunk.is_repeatable:
+        output.note("this failure is not repeatable: a second run did not end in the same way")
+    failure = shrunk.outcome.failure or shrunk.first.failure
+    assert failure is not None
+    reports = shrunk.outcome.fault_reports
+    output.data(
+        f"seed {trial.seed}: {_kinds(failure.kinds)}, with {len(reports)} of"
+        f" {counted(len(shrunk.first.fault_reports), 'fault')}, in {shrunk.trial.fault_ms:,} of"
+        f" {trial.fault_ms:,} ms"
+    )
+    for report in reports:
+        output.data(str(report))
+    output.document(failure.message)
+    output.data(f"replay: {shrunk.trial.command('--trace')}")
+
+
+# --- many seeds -------------------------------------------------------------------------------
+
+
+def _many(
+    trial: Trial,
+    seeds: range,
+    jobs: int,
+    limit_s: float,
+    resume: Path | None,
+    *,
+    is_exit_first: bool,
+    is_json: bool,
+) -> int:
+    import msgspec
+
+    from kcluster.sim.results import ResultsFile, failed, header, summarize
+    from kcluster.sim.runner import Workers
+
+    path = _new_results_file() if resume is None else resume
+    is_interrupted = False
+    began_s = time.monotonic()
+    now = 0
+    with ResultsFile.open(path, header(trial)) as results:
+        todo = [seed for seed in seeds if seed not in results.outcomes]
+        if len(todo) < len(seeds):
+            output.note(
+                f"{len(seeds) - len(todo)} of {counted(len(seeds), 'seed')} already in {path}"
+            )
+        bad = sum(results.outcomes[seed].failure is not None
+                  for seed in seeds if seed in results.outcomes)  # fmt: skip
+        trials = (msgspec.structs.replace(trial, seed=seed) for seed in todo)
+        try:
+            with Workers(jobs, limit_s) as workers, _progress(len(seeds)) as bar:
+                bar.show(len(seeds) - len(todo), bad, 0.0)
+                for _, outcome in workers.run(trials if not (bad and is_exit_first) else ()):
+                    results.add(outcome)
+                    now += 1
+                    if outcome.failure is not None:
+                        bad += 1
+                        bar.say(failed(trial, outcome.seed, outcome.failure))
+                    bar.show(len(seeds) - len(todo) + now, bad, now / _passed(began_s))
+                    if bad and is_exit_first:
+                        break
+        except KeyboardInterrupt:
+            is_interrupted = True
+        summary = summarize(trial, seeds, results.outcomes.values(), now, _passed(began_s))
+        is_over = summary.seeds == len(seeds) or bool(bad and is_exit_first)
+        if resume is None and (is_over or not results.outcomes):
+            path.unlink()
+    if is_json:
+        output.json(summary)
+    else:
+        _print_summary(summary)
+    if not is_over:
+        output.note(f"continue with: {trial.command('--resume', str(path), seeds=seeds)}")
+    if is_interrupted:
+        return EXIT_INTERRUPTED
+    return EXIT_CHECK_FAILED if summary.failures else 0
+
+
+def _passed(began_s: float) -> float:
+    return max(time.monotonic() - began_s, 1e-6)
+
+
+def _new_results_file() -> Path:
+    """The results file of a run without --resume. It is deleted when the run is complete."""
+    import platformdirs
+
+    directory = platformdirs.user_state_path("kcluster", appauthor=False) / "sim"
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory / f"{time.strftime('%Y%m%dT%H%M%S')}-{os.getpid()}.jsonl"
+
+
+class _Bar:
+    """Prints the progress on standard error: a bar on a terminal, otherwise a line from time to
+    time."""
+
+    def __init__(self, total: int, progress: Progress | None) -> None:
+        self._total = total
+        self._progress = progress
+        self._task = progress.add_task("", total=total) if progress is not None else None
+        self._shown_s = time.monotonic()
+
+    def show(self, done: int, bad: int, per_s: float) -> None:
+        text = f"{bad} failed, {per_s * 60:.0f}/min"
+        if self._progress is not None and self._task is not None:
+            self._progress.update(self._task, completed=done, description=text, refresh=True)
+        elif time.monotonic() - self._shown_s >= PROGRESS_S:
+            self._shown_s = time.monotonic()
+            output.note(f"{done:,} of {counted(self._total, 'seed')}, {text}")
+
+    def say(self, failed: Failed) -> None:
+        text = f"seed {failed.seed}: {_kinds(failed.kinds)}; replay: {failed.replay}"
+        if self._progress is not None:
+            self._progress.console.print(text, markup=False, soft_wrap=True)
+        else:
+            output.note(text)
+
+
+@contextmanager
+def _progress(total: int) -> Iterator[_Bar]:
+    if output.is_quiet() or not sys.stderr.isatty():
+        yield _Bar(total, None)
+        return
+    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
+    from rich.progress import TimeRemainingColumn as Remaining
+
+    # Without auto_refresh, rich starts no thread. The bar is drawn when a seed ends.
+    with Progress(
+        BarColumn(), MofNCompleteColumn(), TextColumn("seeds  {task.description}"), Remaining(),
+        console=output.console(is_error=True), auto_refresh=False, transient=True,
+    ) as progress:  # fmt: skip
+        yield _Bar(total, progress)
+
+
+def _print_summary(summary: Summary) -> None:
+    output.data(
+        f"{summary.seeds:,} of {counted(summary.seeds_wanted, 'seed')} from {summary.first_seed},"
+        f" {len(summary.failures)} failed; {summary.seeds_now:,} of them in this run, at"
+        f" {summary.seeds_per_minute:,.0f} per minute"
+    )
+    output.data(
+        f"{summary.steps:,} steps, {output.duration(summary.simulated_ms)} of simulated time"
+    )
+    for heading, counts in (("FAULT", summary.faults), ("RARE STATE", summary.reached)):
+        output.data("")
+        rows = [[name, f"{count:,}"] for name, count in counts.items()]
+        output.table([heading, "TIMES"], rows, numbers=["TIMES"])
+    for each in summary.failures:
+        lines = each.message.splitlines()
+        output.document(f"\nseed {each.seed}: {_kinds(each.kinds)}")
+        output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
+        output.data(f"  replay: {each.replay}")

@@ -1,0 +1,136 @@
+"""`kcluster snapshot ...`: save the state of a cluster, and restore it."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    IfExists,
+    IfNotExists,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, shared
+
+app = typer.Typer(
+    name="snapshot",
+    help="""Save the state of a cluster, and restore it.
+
+A snapshot has all records, topics, groups and settings of one moment. It shares files with the
+brokers, so it takes little room at first, and is saved and restored in a fraction of a second.
+""",
+    no_args_is_help=True,
+)
+
+Name = Annotated[str, argument("SNAPSHOT", "Name of the snapshot.")]
+Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait for starting processes.")]
+
+
+@app.command()
+def save(
+    name: Name,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = "30s",
+    if_not_exists: IfNotExists = False,
+) -> None:
+    """Save the state of the whole cluster at one moment.
+
+    The snapshot has everything that was acknowledged before.
+
+    \b
+    kcluster snapshot save before-the-test
+    """
+    from kcluster.supervisor_client.find import connect
+    from kcluster.wire import control as c
+
+    if if_not_exists and _exists(name, cluster):
+        output.note(f"snapshot {name} already exists, and was not saved again")
+        return
+    with connect(cluster) as control:
+        control.command(c.SaveSnapshot(name, milliseconds(timeout)))
+    output.tick(f"snapshot {name} is saved")
+
+
+def _exists(name: str, cluster: str) -> bool:
+    from kcluster.processes.snapshot_files import list_snapshots
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    return any(saved.name == name for saved in list_snapshots(recorded_cluster(cluster)[0]))
+
+
+@app.command()
+def restore(
+    name: Name,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = "30s",
+) -> None:
+    """Replace the state of the cluster by that of a snapshot.
+
+    Everything that was written since is lost. The snapshot can be used again. Clients lose their
+    connections, and go on in the restored cluster. Only producers with a transactional id have
+    to be started anew.
+
+    \b
+    kcluster snapshot restore before-the-test
+    """
+    from kcluster.cli.reports.recovery import recoveries_shown
+    from kcluster.supervisor_client.find import connect
+    from kcluster.wire import control as c
+
+    with connect(cluster) as control, recoveries_shown(control):
+        control.command(c.RestoreSnapshot(name, milliseconds(timeout)))
+    output.tick(f"snapshot {name} is restored")
+
+
+@app.command()
+def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
+    """List the snapshots of a cluster, the oldest first.
+
+    The size counts all files, also those that a snapshot shares with brokers or other snapshots.
+
+    \b
+    kcluster snapshot ls
+    """
+    from kcluster.processes.snapshot_files import list_snapshots, size_bytes
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    directory, _ = recorded_cluster(cluster)
+    rows = [
+        (saved.name, saved.saved_ms, len(saved.brokers), size_bytes(directory, saved))
+        for saved in list_snapshots(directory)
+    ]
+    if output_format is Format.JSON:
+        fields = ("name", "saved_ms", "brokers", "size_bytes")
+        snapshots = [dict(zip(fields, row, strict=True)) for row in rows]
+        output.json({"schema": 1, "snapshots": snapshots})
+    elif rows:
+        cells = [
+            [name, output.moment(ms), count, output.size(size)] for name, ms, count, size in rows
+        ]
+        output.table(["NAME", "SAVED", "BROKERS", "SIZE"], cells, numbers=["BROKERS", "SIZE"])
+    else:
+        output.note("no snapshots; save one with kcluster snapshot save NAME")
+
+
+@app.command()
+def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
+    """Delete a snapshot. The cluster keeps its data.
+
+    \b
+    kcluster snapshot rm before-the-test
+    """
+    from kcluster.processes.snapshot_files import delete_snapshot
+    from kcluster.supervisor_client.find import recorded_cluster
+
+    if if_exists and not _exists(name, cluster):
+        output.note(f"there is no snapshot {name}")
+        return
+    directory, _ = recorded_cluster(cluster)
+    delete_snapshot(directory, name)
+    output.tick(f"snapshot {name} is deleted")

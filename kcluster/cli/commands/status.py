@@ -1,0 +1,379 @@
+"""`kcluster status`: print processes, partitions and replicas, once or continuously."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Container, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import typer
+
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import NO_LEADER, address_text, counted, time_text
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    SaveAs,
+    SaveReadOnlyAs,
+    milliseconds,
+)
+from kcluster.cli.framework.output import styled
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.signal_handlers import following
+from kcluster.errors import EXIT_UNHEALTHY, TimedOut
+from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.held_back_texts import held_back_texts
+from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    PartitionStatus,
+    ReplicaStatus,
+)
+from kcluster.observe.watch import watch as watch_cluster
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
+from kcluster.wire.faults import ActiveFault
+
+if TYPE_CHECKING:
+    from rich.console import Group
+
+    from kcluster.client.connect import Target
+
+app = typer.Typer()
+
+WATCH_MS = 250
+HEALTHY_POLL_S, HEALTHY_POLL_MAX_S = 0.05, 1.0
+
+NOTICES_SHOWN = 5
+"""Number of notices about repaired logs that are printed without `-o wide`, and of transactions for
+which consumers wait."""
+
+MARKS = {"leader": "L", "in-sync": "F", "behind": "f", "offline": "!", "down": "x"}
+LEGEND = "L leader  F follower in sync  f follower not in sync  ! log failed  x broker down"
+REASSIGNMENT_LEGEND = "  + being added  - being removed"
+
+
+@app.command()
+def status(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    save: SaveAs = None,
+    save_read_only: SaveReadOnlyAs = None,
+    output_format: OutputFormat = Format.TABLE,
+    watch: bool = flag("-w, --watch", "Update the output until Ctrl-C."),
+    wait_healthy: bool = flag("--wait-healthy", "Wait until the cluster has no problem."),
+    timeout: str | None = option(
+        "--timeout TIME",
+        "Longest time to wait with --wait-healthy. Without it, the wait ends after"
+        f" {STALLED_S:g} s without progress.",
+    ),
+) -> int:
+    """Show brokers, partitions, segments, sizes and lag.
+
+    The exit code is 10 when the cluster has a problem, which is then listed. With --bootstrap, it
+    shows what any Kafka cluster tells a client.
+
+    \b
+    kcluster status --watch
+    kcluster status --wait-healthy --timeout 1m
+    """
+    timeout_s = None if timeout is None else milliseconds(timeout) / 1000
+    cluster, external = connection_options.external(
+        cluster, bootstrap, connection_options.new_name(save, save_read_only)
+    )
+    if watch:
+        with following():
+            _watch(cluster, external, output_format)
+    with _snapshots(cluster, external) as next_snapshot:
+        asked_s = time.monotonic()
+        snapshot = next_snapshot()
+        deadline = RecoveryDeadline(time.monotonic(), timeout_s)
+        while wait_healthy and not snapshot.is_healthy:
+            if deadline.has_passed(time.monotonic(), distances_of(snapshot)):
+                waited = timeout or f"{STALLED_S:g}s without progress"
+                raise TimedOut(
+                    f"cluster {cluster} is still {snapshot.health} after {waited}",
+                    "; ".join(snapshot.problems),
+                    f"kcluster status -c {cluster}" if external is None else "kcluster status",
+                )
+            # Large responses take the brokers time that they need to recover.
+            time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))
+            asked_s = time.monotonic()
+            snapshot = next_snapshot()
+    _print(snapshot, output_format)
+    return 0 if snapshot.is_healthy else EXIT_UNHEALTHY
+
+
+def _print(snapshot: ClusterSnapshot, output_format: Format) -> None:
+    if output_format is Format.JSON:
+        output.json(snapshot)
+    else:
+        output.console().print(_report(snapshot, is_wide=output_format is Format.WIDE))
+
+
+@contextmanager
+def _snapshots(
+    cluster: str, external: Target | None, interval_ms: int | None = None
+) -> Iterator[Callable[[], ClusterSnapshot]]:
+    """A function that returns the next snapshot: after `interval_ms`, or at once for None."""
+    if external is not None:
+        from kcluster.observe.remote.watch import ExternalWatch
+
+        with ExternalWatch(external, cluster, follows_groups=False) as following:
+            yield following.snapshots(interval_ms or 0).__next__
+    elif interval_ms is None:
+        with connect(cluster) as control, BusClient() as servers:
+            yield lambda: request_snapshot(control, servers)
+    else:
+        with watch_cluster(cluster, interval_ms=interval_ms) as watching:
+            yield lambda: watching.look().snapshot
+
+
+def _watch(cluster: str, external: Target | None, output_format: Format) -> NoReturn:
+    """Print the status until Ctrl-C.
+
+    On a terminal, a table is updated in place. Otherwise a new table is printed every second, or
+    with `-o json` a line of JSON.
+    """
+    console = output.console()
+    if output_format is Format.JSON or not console.is_terminal:
+        with _snapshots(cluster, external, 1_000) as next_snapshot:
+            while True:
+                _print(next_snapshot(), output_format)
+    from rich.live import Live
+
+    with (
+        _snapshots(cluster, external, WATCH_MS) as next_snapshot,
+        Live(console=console, auto_refresh=False, screen=True) as live,
+    ):
+        while True:
+            live.update(
+                _report(next_snapshot(), is_wide=output_format is Format.WIDE), refresh=True
+            )
+
+
+def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
+    from rich.console import Group
+    from rich.text import Text
+
+    silent = snapshot.external.silent if snapshot.external else {}
+    running = sum(each.state == "running" and each.id not in silent for each in snapshot.brokers)
+    style = {"ok": "bold green", "degraded": "bold yellow"}.get(snapshot.health, "bold red")
+    head = Text.assemble(
+        (snapshot.name, "bold"),
+        "  ",
+        (snapshot.health.upper(), style),
+        f"  brokers {running}/{len(snapshot.brokers)}",
+        _controller(snapshot),
+        f"  clock {time_text(snapshot.clock_ahead_ms)} ahead" if snapshot.clock_ahead_ms else "",
+    )
+    parts: list[Any] = [head, styled(f"bootstrap {snapshot.bootstrap}")]
+    if snapshot.security.text:
+        parts.append(styled(f"security  {snapshot.security.text}"))
+    if (registry := snapshot.schema_registry) is not None:
+        process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
+        parts.append(styled(f"registry  {registry.url}  {registry.state}{process}"))
+    parts += [styled(f"! {problem}", "yellow") for problem in snapshot.problems]
+    parts += [
+        styled(f"fault {_fault(fault, snapshot.at_ms)}", "yellow") for fault in snapshot.faults
+    ]
+    shown = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
+    parts += [styled(f"· {notice}", "dim") for notice in shown]
+    if len(shown) < len(snapshot.notices):
+        more = len(snapshot.notices) - len(shown)
+        parts.append(styled(typed(f"· {more} more: kcluster status -o wide"), "dim"))
+    waits = held_back_texts(snapshot)
+    if len(waits) > NOTICES_SHOWN:
+        others = counted(len(waits) - NOTICES_SHOWN, "other transaction")
+        waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
+    parts += [styled(typed(f"· {text}")) for text in waits]
+    if snapshot.external is None:
+        parts += [styled(""), _brokers(snapshot, is_wide=is_wide)]
+    else:
+        parts += [
+            styled(f"· not known: {names}, because {why}", "dim")
+            for why, names in snapshot.external.unknown_by_reason().items()
+        ]
+        if snapshot.brokers:
+            parts += [styled(""), _external_brokers(snapshot, silent, is_wide=is_wide)]
+    if snapshot.partitions:
+        moving = sum(partition.is_reassigning for partition in snapshot.partitions)
+        legend = LEGEND + (REASSIGNMENT_LEGEND if moving else "")
+        parts += [styled(""), _partitions(snapshot, is_wide=is_wide), styled(legend, "dim")]
+        if moving:
+            text = f"{counted(moving, 'partition')} being reassigned"
+            text += "" if snapshot.external else ": kcluster reassign --status"
+            parts.append(styled(typed(text), "dim"))
+    elif snapshot.external and snapshot.brokers:
+        parts += [styled(""), styled("There are no topics that this user may describe.", "dim")]
+    return Group(*parts)
+
+
+def _controller(snapshot: ClusterSnapshot) -> str:
+    if snapshot.external is None:
+        return f"  coordinator {snapshot.coordinator.state}  up {output.duration(snapshot.up_ms)}"
+    return (
+        ""
+        if snapshot.external.controller is None
+        else f"  controller {snapshot.external.controller}"
+    )
+
+
+def _fault(fault: ActiveFault, now_ms: int) -> str:
+    if fault.ends_ms is None:
+        return typed(f"{fault.number}: {fault.text}; to end it: kcluster heal {fault.number}")
+    left_ms = max(0, fault.ends_ms - now_ms)
+    return f"{fault.number}: {fault.text}; ends in {output.duration(left_ms)}"
+
+
+def _brokers(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
+    columns = ["ID", "STATE", "PID", "ADDRESS", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS",
+               "MAX LAG"]  # fmt: skip
+    rows: list[list[Any]] = [
+        ["coord", snapshot.coordinator.state, snapshot.coordinator.pid, None,
+         output.size(snapshot.coordinator.rss) if snapshot.coordinator.pid else None,
+         None, None, None, None, None]
+    ]  # fmt: skip
+    for broker in snapshot.brokers:
+        rows.append(
+            [broker.id, _state(broker), broker.pid, address_text(broker.host, broker.port),
+             output.size(broker.rss) if broker.pid else None, broker.leads, broker.replicas,
+             output.size(broker.size), broker.segments, broker.max_lag]
+        )  # fmt: skip
+    if any(broker.rack for broker in snapshot.brokers):
+        columns.append("RACK")
+        rows[0].append(None)
+        for row, broker in zip(rows[1:], snapshot.brokers, strict=True):
+            row.append(broker.rack)
+    if is_wide:
+        columns += ["STARTS", "LAST END", "DATA"]
+        processes: list[CoordinatorStatus | BrokerStatus] = [
+            snapshot.coordinator,
+            *snapshot.brokers,
+        ]
+        for row, process in zip(rows, processes, strict=True):
+            row += [process.starts, process.last_end, process.data_dir]
+    return output.make_table(
+        columns, rows,
+        numbers=["PID", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS", "MAX LAG", "STARTS"],
+    )  # fmt: skip
+
+
+def _external_brokers(snapshot: ClusterSnapshot, silent: Container[int], *, is_wide: bool) -> Any:
+    columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
+               "DISK USED", "DISK FREE"]  # fmt: skip
+    rows = [
+        [each.id, "no answer" if each.id in silent else each.state,
+         address_text(each.host, each.port) if each.host else None, each.leads, each.replicas,
+         _size(each.size), each.max_lag, each.rack,
+         *((_size(each.disk_used), _size(each.disk_free)) if is_wide else (None, None))]
+        for each in snapshot.brokers
+    ]  # fmt: skip
+    numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
+    return _known_columns(columns, rows, numbers)
+
+
+def _size(count: int | None) -> str | None:
+    return None if count is None else output.size(count)
+
+
+def _known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
+    """A table without the columns that have only None."""
+    kept = [at for at in range(len(columns)) if any(row[at] is not None for row in rows)]
+    return output.make_table(
+        [columns[at] for at in kept], [[row[at] for at in kept] for row in rows], numbers=numbers
+    )
+
+
+def _state(broker: BrokerStatus) -> str:
+    return "fenced" if broker.state == "running" and broker.is_fenced else broker.state
+
+
+def _partitions(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
+    """A table with a row for each partition and a column for each broker.
+
+    A cell shows the role, segments, size and lag of the broker's replica.
+    """
+    columns = ["PARTITION", "LEADER", "EPOCH", "ISR", "HIGH WATERMARK"]
+    columns += [f"BROKER {broker.id}" for broker in snapshot.brokers]
+    cell = _replica if snapshot.external is None else _external_replica
+    has_isr = snapshot.external is None or "ISR" not in snapshot.external.unknown
+    rows = []
+    for partition in snapshot.partitions:
+        leader = next((r for r in partition.replicas if r.role == "leader"), None)
+        replicas = {replica.broker: replica for replica in partition.replicas}
+        row: list[Any] = [
+            f"{partition.topic}-{partition.partition}",
+            partition.leader if partition.leader != NO_LEADER else "none",
+            partition.leader_epoch if partition.leader_epoch >= 0 else None,
+            partition.isr if has_isr else None,
+            leader.high_watermark if leader else None,
+        ]
+        for broker in snapshot.brokers:
+            replica = replicas.get(broker.id)
+            text = "" if replica is None else cell(replica, is_wide=is_wide)
+            row.append(_change_mark(broker.id, partition) + text)
+        rows.append(row)
+    numbers = ["LEADER", "EPOCH", "HIGH WATERMARK"]
+    if snapshot.external is None:
+        return output.make_table(columns, rows, numbers=numbers)
+    return _known_columns(columns, rows, numbers)
+
+
+def _external_replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
+    """The cell for one replica, with as much of "F 12M lag 17" as is known."""
+    words = [MARKS[replica.role], _size(replica.size), replica.lag and f"lag {replica.lag}"]
+    if is_wide and replica.log_end is not None:
+        start = "" if replica.log_start is None else replica.log_start
+        words.append(f"[{start}..{replica.log_end})")
+    return " ".join(str(word) for word in words if word)
+
+
+def _replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
+    """The cell for one replica, such as "F 3 seg 12M lag 17"."""
+    mark = MARKS[replica.role]
+    if replica.log_end is None:
+        return mark
+    text = f"{mark} {len(replica.segments)} seg {output.size(replica.size)}"
+    if replica.lag:
+        text += f" lag {replica.lag}"
+    if is_wide:
+        text += f" [{replica.log_start}..{replica.log_end})"
+    if replica.problem:
+        text += f" {replica.problem}"
+    return text
+
+
+def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
+    """The rows that `kcluster topic describe` prints."""
+    rows = []
+    for partition in partitions:
+        leader = next((r for r in partition.replicas if r.role == "leader"), None)
+        rows.append(
+            [
+                partition.partition,
+                partition.leader if partition.leader != NO_LEADER else "none",
+                partition.leader_epoch,
+                [
+                    f"{each.broker}{_change_mark(each.broker, partition)}"
+                    for each in partition.replicas
+                ],
+                partition.isr,
+                leader.log_start if leader else None,
+                leader.high_watermark if leader else None,
+                output.size(leader.size if leader else None),
+            ]
+        )
+    return rows
+
+
+def _change_mark(broker: int, partition: PartitionStatus) -> str:
+    """Return "+" while the broker's replica is being added, "-" while it is being removed."""
+    return "+" if broker in partition.adding else "-" if broker in partition.removing else ""

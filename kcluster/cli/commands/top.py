@@ -1,0 +1,231 @@
+"""`kcluster top`: open the interactive screen of a cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import signal
+import sys
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Decodes,
+    RegistryUrl,
+    SaveAs,
+    SaveReadOnlyAs,
+    cluster_option,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.supervisor_client.find import running_cluster
+
+if TYPE_CHECKING:
+    from kcluster.client.connect import Target
+    from kcluster.registry.client import RegistryClient
+    from kcluster.tui.app import Top
+    from kcluster.tui.feeds import LoadFeed
+    from kcluster.tui.terminal.ending import TuiEnding
+
+app = typer.Typer()
+
+POLL_S = 0.1
+"""Time between two checks for Ctrl-C while a load ends."""
+
+REFRESH_MS_MIN, REFRESH_MS_MAX = 50, 60_000
+
+IS_TAB = "KCLUSTER_TAB" in os.environ
+"""Whether the server of `--web` has started this process, for one tab of a browser."""
+
+
+@app.command()
+def top(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    registry: RegistryUrl = None,
+    decode: Decodes = True,
+    save: SaveAs = None,
+    save_read_only: SaveReadOnlyAs = None,
+    read_only: bool = flag("--read-only", "Disable the keys that change the cluster."),
+    allow_changes: bool = flag(
+        "--allow-changes", "With --bootstrap, enable the keys that change topics and groups."
+    ),
+    refresh: str = option("--refresh TIME", "Time between two updates of the screen.", "250ms"),
+    ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
+    mouse: bool = option("--mouse/--no-mouse", "Whether clicks and the wheel work.", default=True),
+    web: bool = flag("--web", "Serve the screen to a browser, and print its address."),
+    host: str | None = option(
+        "--host ADDRESS", "Address on which --web listens (127.0.0.1); others need --read-only."
+    ),
+    port: int | None = option(
+        "--port PORT", "Port on which --web listens (any free one).", min=0, max=65535
+    ),
+) -> None:
+    """Open the live screen of a cluster.
+
+    The screen shows brokers, partitions, segments, in-sync replicas, lag and events, and has keys
+    to kill, pause and restart brokers. Press ? for the list of keys. To select text with the mouse,
+    hold Shift, or use --no-mouse.
+
+    With --bootstrap it shows any Kafka cluster, and changes nothing there.
+
+    \b
+    kcluster top --read-only
+    kcluster top --web
+    kcluster top --bootstrap kafka.example.com:9092 --save-read-only prod
+    """
+    interval_ms = milliseconds(refresh)
+    if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
+        raise InvalidInput(
+            f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms"
+        )
+    if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
+        raise InvalidInput("--host and --port need --web", "", "kcluster top --web")
+    if allow_changes and (read_only or save_read_only is not None):
+        other = "--read-only" if read_only else "--save-read-only"
+        why = "the one disables the keys that the other enables"
+        raise InvalidInput(f"{other} cannot be used with --allow-changes", why)
+    name, new = cluster, connection_options.new_name(save, save_read_only)
+    cluster, external = connection_options.external(
+        name, bootstrap, None if IS_TAB else new, registry
+    )
+    problem = "" if web or IS_TAB else why_no_tui()
+    if problem:
+        raise UsageError(
+            "the screen needs a terminal",
+            problem,
+            f"kcluster status --watch{cluster_option(cluster) if external is None else ''}",
+        )
+    if external is None:
+        running_cluster(cluster)
+    else:
+        read_only = not allow_changes
+    client = connection_options.registry(name, bootstrap, registry) if decode else None
+    if web and not IS_TAB:
+        from kcluster.cli.commands.top_web import serve
+
+        if external is not None:
+            external.reach().close()  # a wrong address or password is an error here, not in a tab
+        serve(cluster, host, port, is_read_only=read_only)
+        return
+    show(
+        cluster,
+        external=external,
+        registry=client,
+        is_read_only=read_only,
+        interval_ms=interval_ms,
+        is_ascii=ascii,
+        has_mouse=mouse,
+    )
+
+
+def why_no_tui() -> str:
+    """Why the TUI cannot open here; "" when it can."""
+    if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
+        return "standard input, output or error is not a terminal"
+    if os.environ.get("TERM", "dumb") == "dumb":
+        return "TERM is not set, or is dumb"
+    return ""
+
+
+def show(
+    cluster: str,
+    *,
+    external: Target | None = None,
+    registry: RegistryClient | None = None,
+    is_read_only: bool = False,
+    interval_ms: int = 250,
+    is_ascii: bool = False,
+    has_mouse: bool = True,
+    first: str = "Overview",
+) -> None:
+    """Show the TUI until the user leaves it, then stop the cluster if the user chose that.
+    `first` is the name of the page that is shown first. With `external`, the TUI shows that
+    cluster, and `cluster` is only its title. With `registry`, it decodes keys and values."""
+    for name in () if IS_TAB else ("COLUMNS", "LINES"):
+        # Some shells export an outdated size of the terminal, which Rich and Textual would use.
+        os.environ.pop(name, None)
+    from kcluster.tui.terminal.background import Background
+    from kcluster.tui.terminal.ending import TuiEnding
+
+    with TuiEnding(is_tab=IS_TAB) as ending:
+        with contextlib.nullcontext() if IS_TAB else Background() as background:
+            gc.disable()  # as in `main`: these imports take longer than all others
+            from kcluster.tui.watch_feed import WatchFeed
+
+            watch = WatchFeed(cluster, interval_ms, external=external)
+            watch.start()  # the cluster answers while we import
+            from kcluster.tui.first_picture import FirstPicture
+            from kcluster.tui.start import Opening
+            from kcluster.tui.widgets.colours import DARK, fitting
+
+            palette = DARK if background is None else fitting(background.colour())
+            opening = Opening(
+                watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
+            )
+            with FirstPicture() as picture:
+                if first == "Overview" and not IS_TAB:
+                    opening.draw(picture)
+                app = opening.application(first, is_drawn=picture.is_shown, ending=ending)
+            gc.freeze()
+            gc.enable()
+        app.run(mouse=has_mouse)
+        ending.is_drawing = False
+        if ending.signal == signal.SIGINT:
+            raise KeyboardInterrupt
+        _conclude(app, ending, cluster, is_external=external is not None)
+
+
+def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -> None:
+    """Do what the user chose on leaving the TUI, and say whether the cluster still runs."""
+    from kcluster.tui.app import STOP_CLUSTER
+
+    if app.return_code:
+        raise UsageError(
+            "the screen was closed by a bug in kcluster",
+            "the cluster is still running",
+            f"kcluster status{'' if is_external else cluster_option(cluster)}",
+        )
+    if is_external:
+        return
+    if app.load_left is not None:
+        _print_verdict(app.load_left, ending)
+    if app.return_value == STOP_CLUSTER:
+        from kcluster.cli.commands.clusters import end
+
+        output.note(f"stopping cluster {cluster}")
+        end(cluster)
+        output.note(f"cluster {cluster} is down; its data is kept")
+    else:
+        down = f"kcluster down{cluster_option(cluster)}"
+        output.note(f"cluster {cluster} is still running; to stop it: {down}")
+
+
+def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
+    """Wait until the load that the user started on the screen ends, and print its report.
+
+    The report is that of `kcluster load`.
+    """
+    from kcluster.cli.reports.verdict import print_report
+
+    if load.is_alive():
+        output.note(
+            "the load is ending: it waits up to 20 s until all replicas are in sync, then reads"
+            " every replica to look for lost records; Ctrl-C skips this check"
+        )
+    while load.is_alive() and not ending.signal:
+        load.join(POLL_S)
+    if load.is_alive():
+        load.kill()
+        output.note("the load was stopped before it could check for lost records")
+    elif load.report is not None:
+        print_report(load.report)
+    else:
+        output.note(f"the load could not check for lost records: {load.problem}")

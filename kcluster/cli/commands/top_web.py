@@ -1,0 +1,79 @@
+"""`kcluster top --web`: check the options, and serve the TUI until Ctrl-C."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import os
+import shlex
+import signal
+import socket
+import sys
+
+from kcluster.basics import extras, interpreter
+from kcluster.basics.model import address_text
+from kcluster.cli.framework import output
+from kcluster.errors import InvalidInput, UsageError
+
+LOOPBACK = "127.0.0.1"
+
+
+def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) -> None:
+    """`name` stands for the cluster in the title of the page. Each tab runs the command line of
+    this process again, so that all other options of `top` apply to it."""
+    extras.require("web", "--web")
+    from kcluster.tui.terminal.ending import Ending
+    from kcluster.tui.web.server import Server
+    from kcluster.world.signals import ENDING_SIGNALS
+
+    host = (host or LOOPBACK).removeprefix("[").removesuffix("]")
+    with listen(host, port or 0, is_read_only=is_read_only) as listener:
+        bound, port = ipaddress.ip_address(listener.getsockname()[0]), listener.getsockname()[1]
+        if bound.is_unspecified:
+            host = socket.gethostname()
+        # The option may come from a config file, which may be changed while the server runs.
+        words = [word for word in sys.argv[1:] if word != "--"] + ["--read-only"] * is_read_only
+        command = interpreter.command("kcluster.cli.main", *words)
+        server = Server(command, host, title=f"kcluster top: {name}", is_read_only=is_read_only)
+
+        def announce() -> None:
+            output.data(f"http://{address_text(host, port)}/{server.token}")
+            may = "read all records" if is_read_only else "do all that the screen can do"
+            output.note(f"open this address in a browser; whoever has it can {may}")
+            if not bound.is_loopback:
+                output.note("other machines can connect, and the connection is not encrypted")
+            if bound.is_unspecified:
+                output.note(f"if they do not know the name {host}, use an IP address in its place")
+            output.note("Ctrl-C stops this server, and the cluster keeps running")
+
+        # A signal that is ignored, as under nohup, stays so.
+        numbers = [each for each in ENDING_SIGNALS if signal.getsignal(each) is not signal.SIG_IGN]
+        with Ending(numbers, exit_code=0) as ending:
+            asyncio.run(server.serve(listener, ending, announce))
+
+
+def listen(host: str, port: int, *, is_read_only: bool) -> socket.socket:
+    """Raises UsageError when that is not possible, or would let others change the cluster."""
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        raise InvalidInput(
+            f"--host {host!r} is neither an IP address nor a known name",
+            "it is an address of this machine, without a port; 0.0.0.0 stands for all of them",
+            "kcluster top --web --read-only --host 0.0.0.0",
+        ) from None
+    family, *_, address = min(found, key=lambda each: each[0] != socket.AF_INET)
+    if not (is_read_only or ipaddress.ip_address(address[0]).is_loopback):
+        raise InvalidInput(
+            f"--host {host} needs --read-only",
+            "other machines can connect to that address, and must not change the cluster",
+            f"kcluster top --web --read-only --host {shlex.quote(host)}",
+        )
+    try:
+        return socket.create_server(address, family=family)
+    except OSError as error:
+        raise UsageError(
+            f"cannot listen on {f'port {port} of ' if port else ''}{host}",
+            os.strerror(error.errno or 0),
+            "kcluster top --web",
+        ) from None

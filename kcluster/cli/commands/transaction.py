@@ -1,0 +1,308 @@
+"""`kcluster transaction ...`: show transactions, and abort those that hold consumers back."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Any
+
+import typer
+from msgspec.structs import asdict
+
+from kcluster.basics.command_hints import naming, quoted, typed
+from kcluster.basics.model import TopicPartition
+from kcluster.cli.framework import output
+from kcluster.cli.framework.kafka import (
+    as_objects,
+    coordinators_admin,
+    find_partitions,
+    ranges,
+    similar,
+    where,
+)
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    parse_partition,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.records import options as records
+from kcluster.client.admin import Admin
+from kcluster.client_core.results import OpenTransaction, Transaction
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
+
+app = typer.Typer(
+    name="transaction", help="List, describe and abort transactions.", no_args_is_help=True
+)
+
+
+SCHEMA = 1
+"""Version of the JSON output. It rises when a field changes its meaning."""
+
+SUBJECT = "transactions"
+
+
+@app.command()
+def ls(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """List transactional ids, and transactions that hang.
+
+    A transaction hangs when it is open in the log of a partition, and no coordinator will end it.
+
+    \b
+    kcluster transaction ls
+    """
+    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+        found = admin.describe_transactions()
+        hanging = [each for each in admin.open_transactions() if each.transaction is None]
+    now_ms = _now_ms()
+    if output_format is Format.JSON:
+        listed = [_row(each, now_ms) for each in found]
+        in_logs = list(map(_open_row, hanging))
+        output.json({"schema": SCHEMA, "transactions": listed, "hanging": in_logs})
+        return
+    if not found and not hanging:
+        output.note("no transactional ids; a producer with a transactional.id makes one")
+        return
+    columns = ["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PARTITIONS", "PRODUCER", "EPOCH",
+               "COORDINATOR"]  # fmt: skip
+    rows = [
+        [each.transactional_id, each.state, _open_for(each.started_ms, now_ms),
+         ranges(each.partitions) or None, each.producer_id, each.producer_epoch, each.coordinator]
+        for each in found
+    ]  # fmt: skip
+    rows += [
+        [None, "Hanging", _open_for(each.last_timestamp, now_ms), ranges([_partition(each)]),
+         each.producer_id, each.producer_epoch, None]
+        for each in hanging
+    ]  # fmt: skip
+    output.table(columns, rows, numbers=columns[4:])
+    for each in hanging:
+        output.note(f"{_partition(each)} has a hanging transaction; to end it: {_abort(each)}")
+
+
+@app.command()
+def describe(
+    names: list[str] = argument(
+        "NAME|TOPIC[-PARTITION]...", "Transactional ids, topics, or partitions like orders-0."
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Show transactions, and which partitions wait for them.
+
+    Consumers with read_committed read up to the last stable offset, where the first open
+    transaction of a partition begins.
+
+    \b
+    kcluster transaction describe billing
+    kcluster transaction describe orders-0
+    """
+    at = where(cluster, bootstrap)
+    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+        found = admin.describe_transactions(names)
+        partitions = {tp for each in found for tp in each.partitions}
+        for name in set(names) - {each.transactional_id for each in found}:
+            partitions.update(_find_partitions(admin, name, at))
+        held: dict[TopicPartition, list[OpenTransaction]] = {tp: [] for tp in admin.led(partitions)}
+        for each in admin.open_transactions(list(held)):
+            held[_partition(each)].append(each)
+        ends = {tp: each.offset for tp, each in admin.offsets(list(held)).items()}
+    now_ms = _now_ms()
+    if output_format is Format.JSON:
+        logs = [
+            {
+                **tp._asdict(),
+                "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
+                "high_watermark": ends[tp],
+                "open": [_open_row(each) for each in transactions],
+            }
+            for tp, transactions in held.items()
+        ]
+        listed = [_row(each, now_ms) for each in found]
+        output.json({"schema": SCHEMA, "transactions": listed, "partitions": logs})
+        return
+    for transaction in found:
+        output.data(_headline(transaction, now_ms))
+    for tp in sorted(partitions - held.keys()):
+        output.data(f"{tp}: it has no leader, or its topic was deleted")
+    for tp, transactions in held.items():
+        explain(tp, transactions, ends[tp])
+    columns = ["TOPIC", "PARTITION", "FIRST OFFSET", "TRANSACTIONAL ID", "STATE", "OPEN FOR",
+               "PRODUCER", "EPOCH"]  # fmt: skip
+    rows = [
+        [each.topic, each.partition, each.first_offset,
+         each.transaction.transactional_id if each.transaction else None,
+         each.transaction.state if each.transaction else "Hanging",
+         _open_for(_since_ms(each), now_ms), each.producer_id, each.producer_epoch]
+        for transactions in held.values()
+        for each in transactions
+    ]  # fmt: skip
+    if rows:
+        output.table(columns, rows, numbers=["PARTITION", "FIRST OFFSET", "PRODUCER", "EPOCH"])
+
+
+def _row(transaction: Transaction, now_ms: int) -> dict[str, Any]:
+    started_ms = transaction.started_ms
+    open_ms = None if started_ms is None else max(0, now_ms - started_ms)
+    partitions = as_objects(transaction.partitions)
+    return asdict(transaction) | {"open_ms": open_ms, "partitions": partitions}
+
+
+def _open_row(each: OpenTransaction) -> dict[str, Any]:
+    row = asdict(each)
+    transaction = row.pop("transaction")
+    return {**row, "transactional_id": transaction.transactional_id if transaction else None}
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def _open_for(since_ms: int | None, now_ms: int) -> str | None:
+    return None if since_ms is None else output.duration(max(0, now_ms - since_ms))
+
+
+def _partition(each: OpenTransaction) -> TopicPartition:
+    return TopicPartition(each.topic, each.partition)
+
+
+def _headline(transaction: Transaction, now_ms: int) -> str:
+    age = _open_for(transaction.started_ms, now_ms)
+    return (
+        f"{transaction.transactional_id}  {transaction.state}"
+        + (f"  open for {age}" if age else "  no open transaction")
+        + f"  timeout {output.duration(transaction.timeout_ms)}"
+        f"  coordinator {transaction.coordinator}"
+    )
+
+
+def explain(
+    tp: TopicPartition, transactions: Sequence[OpenTransaction], high_watermark: int
+) -> None:
+    """Print why the last stable offset of a partition stands still, and the command to end it."""
+    if not transactions:
+        output.data(f"{tp}: no transaction is open; the last stable offset is {high_watermark}")
+        return
+    first = transactions[0]
+    offset = _last_stable_offset(transactions, high_watermark)
+    whose = (
+        f"transactional id {first.transaction.transactional_id}"
+        if first.transaction
+        else f"a hanging transaction of producer {first.producer_id}"
+    )
+    age = _open_for(_since_ms(first), _now_ms())
+    output.data(
+        f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
+        f" the high watermark is {high_watermark}"
+    )
+    output.data(f"  to end it: {typed(_abort(first))}")
+
+
+def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark: int) -> int:
+    return min([high_watermark, *(each.first_offset for each in transactions)])
+
+
+def _since_ms(each: OpenTransaction) -> int:
+    """When the transaction began. Of a hanging one, only the time of its last record is known."""
+    started_ms = each.transaction.started_ms if each.transaction is not None else None
+    return each.last_timestamp if started_ms is None else started_ms
+
+
+def _abort(each: OpenTransaction) -> str:
+    if each.transaction is not None:
+        return naming("transaction abort", each.transaction.transactional_id)
+    return naming("transaction abort", str(_partition(each)), f" --offset {each.first_offset}")
+
+
+def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
+    """The partitions that `TOPIC` or `TOPIC-PARTITION` names. UsageError when there are none."""
+    topics = {each.name for each in admin.topics(internal=True)}
+    if topics.isdisjoint((name, name.rpartition("-")[0])):
+        raise _unknown(admin, name, at)
+    return find_partitions(admin, [name], at)
+
+
+def _unknown(admin: Admin, id: str, at: str) -> UsageError:
+    near = records.near(id, [each.transactional_id for each in admin.transactions()])
+    return NotFound(
+        f"there is no transactional id {id}",
+        similar(id, near) or "no coordinator knows it",
+        naming("transaction describe", near[0], at) if near else f"kcluster transaction ls{at}",
+    )
+
+
+@app.command()
+def abort(
+    name: str = argument(
+        "NAME|TOPIC-PARTITION", "A transactional id, or with --offset a partition like orders-0."
+    ),
+    offset: int | None = option(
+        "--offset N", "First offset of a hanging transaction in the partition.", min=0
+    ),
+    confirm: str | None = option(
+        "--confirm NAME", "Repeat the name here to abort without a question."
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+) -> None:
+    """Abort a transaction, and fence its producer.
+
+    A producer that is fenced has to start again. Consumers with read_committed skip the records of
+    the transaction, and read on. A transaction that hangs has no transactional id: it is named by
+    its partition and its first offset.
+
+    \b
+    kcluster transaction abort billing
+    kcluster transaction abort orders-0 --offset 118 --confirm orders-0
+    """
+    at = where(cluster, bootstrap)
+    if offset is not None:
+        tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
+        options = f" --offset {offset}{at}"
+        _confirm(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
+        with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+            _find_partitions(admin, name, at)
+            try:
+                admin.abort_transaction(tp, offset)
+            except ApiError as error:
+                if error.code is not ErrorCode.INVALID_TXN_STATE:
+                    raise
+                raise UsageError(
+                    "nothing was aborted", str(error), f"kcluster transaction describe {tp}{at}"
+                ) from None
+        output.tick(f"the transaction at offset {offset} of {tp} is aborted")
+        return
+    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+        found = admin.describe_transactions([name])
+        if not found:
+            _find_partitions(admin, name, at)
+            raise InvalidInput(
+                f"{name} is no transactional id",
+                "a transaction in a partition is named by its first offset, too",
+                f"kcluster transaction describe {name}{at}",
+            )
+        [transaction] = found
+        what = "and abort its transaction" if transaction.is_open else "which has no transaction"
+        _confirm(f"fence the producer of {name}, {what}?", name, confirm, at)
+        admin.fence_producer(name)
+    done = "its transaction is aborted" if transaction.is_open else "it had no open transaction"
+    output.tick(f"the producer of {name} is fenced; {done}")
+
+
+def _confirm(question: str, name: str, confirm: str | None, options: str) -> None:
+    """Ask the question, unless `--confirm` has the name. UsageError when the answer is no."""
+    hint = naming("transaction abort", name, f"{options} --confirm {quoted(name)}")
+    if confirm is not None and confirm != name:
+        raise InvalidInput(
+            f"--confirm {confirm} is not the name of what to abort", f"that is {name}", hint
+        )
+    if confirm is None and not output.confirms(question):
+        raise UsageError("nothing was aborted", "aborting has to be confirmed", hint)

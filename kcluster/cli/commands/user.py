@@ -1,0 +1,212 @@
+"""`kcluster user ...`: manage the users that can authenticate with a password."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from kcluster.basics.command_hints import naming
+from kcluster.cli.framework import output
+from kcluster.cli.framework.kafka import local_admin, similar, where
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    IfExists,
+    IfNotExists,
+    OutputFormat,
+)
+from kcluster.cli.framework.parameters import argument, shared
+from kcluster.client.admin import Admin
+from kcluster.client_core.credentials import WITH_PASSWORD
+from kcluster.client_core.results import ScramCredentialInfo
+from kcluster.errors import (
+    InvalidInput,
+    KclusterError,
+    NotFound,
+    UsageError,
+)
+from kcluster.supervisor_client import passwords
+from kcluster.supervisor_client.find import recorded_cluster, security_dir
+
+app = typer.Typer(
+    name="user",
+    help="""Add and remove users, and change their passwords.
+
+Clients sign in as a user with SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN, when the cluster has these
+mechanisms. The user `admin` is always there, and may do everything.
+
+Each password is also in a file that only you can read, for `kcluster env` and your own programs.
+""",
+    no_args_is_help=True,
+)
+
+Name = Annotated[str, argument("USER", "Name of the user.")]
+PasswordFile = Annotated[
+    Path | None,
+    shared(
+        "--password-file FILE",
+        "File whose first line is the password. Without it, kcluster makes one up.",
+    ),
+]
+
+NAME_CHARACTERS = 80
+"""So many fit into the name of a file, even when each takes three bytes."""
+
+
+@app.command()
+def add(
+    name: Name,
+    password_file: PasswordFile = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    if_not_exists: IfNotExists = False,
+) -> None:
+    """Add a user.
+
+    \b
+    kcluster user add alice
+    kcluster user add bob --password-file bob.txt
+    """
+    if not name or len(name) > NAME_CHARACTERS or not name.isprintable():
+        raise InvalidInput(
+            f"a user cannot be called {name!r}",
+            f"a name has 1 to {NAME_CHARACTERS} characters, and none that cannot be printed",
+            "kcluster user add alice",
+        )
+    password = _given(password_file)
+    with _changing(name, cluster) as admin:
+        if name in admin.describe_user_scram_credentials():
+            if if_not_exists:
+                output.note(f"user {name} already exists, and keeps the present password")
+                return
+            raise UsageError(
+                f"there is a user {name} already",
+                "",
+                naming("user password", name, where(cluster, None)),
+            )
+        _set_password(admin, cluster, name, password)
+
+
+@app.command()
+def password(
+    name: Name, password_file: PasswordFile = None, cluster: ClusterName = DEFAULT_CLUSTER
+) -> None:
+    """Give a user a new password.
+
+    Clients that have signed in with the old one stay connected.
+
+    \b
+    kcluster user password alice
+    """
+    new = _given(password_file)
+    with _changing(name, cluster) as admin:
+        _check_exists(name, admin.describe_user_scram_credentials(), cluster)
+        _set_password(admin, cluster, name, new)
+
+
+@app.command()
+def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
+    """Remove a user.
+
+    Clients that have signed in as this user stay connected.
+
+    \b
+    kcluster user rm alice
+    """
+    if name == passwords.ADMIN:
+        raise UsageError(
+            f"{name} cannot be removed",
+            "a cluster with sign-in always has this user",
+            naming("user password", name, where(cluster, None)),
+        )
+    with _changing(name, cluster) as admin:
+        users = admin.describe_user_scram_credentials()
+        if if_exists and name not in users:
+            output.note(f"there is no user {name}")
+            return
+        _check_exists(name, users, cluster)
+        admin.delete_user_scram_credentials(name)
+    passwords.delete_password(_security_dir(cluster), name)
+    output.tick(f"user {name} is removed")
+
+
+@app.command()
+def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
+    """List the users and the files with their passwords.
+
+    A password that was set by another program is in no file.
+
+    \b
+    kcluster user ls
+    """
+    users = _users(cluster)
+    secrets = _security_dir(cluster)
+    rows = []
+    for name, credentials in sorted(users.items()):
+        file = passwords.password_file(secrets, name)
+        rows.append(
+            {
+                "user": name,
+                "mechanisms": [info.mechanism for info in credentials],
+                "password_file": str(file) if file.exists() else None,
+            }
+        )
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "users": rows})
+    elif rows:
+        output.table(["USER", "MECHANISMS", "PASSWORD FILE"], [list(row.values()) for row in rows])
+    else:
+        output.note("no users; add one with kcluster user add NAME")
+
+
+def exists(name: str, cluster: str) -> bool:
+    """Whether the running cluster has this user. False when no broker responds."""
+    with contextlib.suppress(KclusterError):
+        return name in _users(cluster)
+    return False
+
+
+def _security_dir(cluster: str) -> Path:
+    return security_dir(recorded_cluster(cluster)[0])
+
+
+def _given(file: Path | None) -> str:
+    """The password in a file, or a new one."""
+    return passwords.make_password() if file is None else passwords.given_password(file)
+
+
+def _users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
+    with local_admin(cluster, "the users could not be read", "") as admin:
+        return admin.describe_user_scram_credentials()
+
+
+def _changing(name: str, cluster: str) -> AbstractContextManager[Admin]:
+    hint = f"kcluster user ls{where(cluster, None)}"
+    return local_admin(cluster, f"the user {name} was not changed", hint)
+
+
+def _check_exists(name: str, users: Collection[str], cluster: str) -> None:
+    """Raises NotFound when there is no such user."""
+    if name not in users:
+        hint = f"kcluster user ls{where(cluster, None)}"
+        raise NotFound(f"there is no user {name}", similar(name, users), hint)
+
+
+def _set_password(admin: Admin, cluster: str, name: str, password: str) -> None:
+    """Give the user credentials for all mechanisms, and write the password to its file."""
+    admin.upsert_user_scram_credentials(name, password)
+    directory, known = recorded_cluster(cluster)
+    passwords.write_password(security_dir(directory), name, password)
+    file = passwords.password_file(security_dir(directory), name)
+    output.tick(f"user {name} has the password in {file}")
+    if not name.isascii():
+        output.note(
+            f"{name} can sign in only with PLAIN: as in Kafka, SCRAM needs a user name in ASCII"
+        )
+    if not set(WITH_PASSWORD) & set(known.security.mechanisms):
+        output.note("nobody can sign in with a password yet; that needs kcluster up --auth scram")

@@ -1,0 +1,89 @@
+"""`kcluster verify`: check every batch, index and checkpoint of a cluster, and compare replicas."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+import msgspec
+import typer
+
+from kcluster.basics.model import COORDINATOR, counted, output_id
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.errors import EXIT_CHECK_FAILED
+from kcluster.supervisor_client.find import recorded_cluster
+
+if TYPE_CHECKING:
+    from kcluster.observe.files.checked_replica import Damage
+    from kcluster.observe.files.verify import Report
+
+app = typer.Typer()
+
+
+@app.command()
+def verify(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    output_format: OutputFormat = Format.TABLE,
+) -> int:
+    """Check all files of a cluster for damage.
+
+    It also compares the replicas of each partition. The cluster can be running or stopped. The exit
+    code is 11 if something is damaged.
+
+    \b
+    kcluster verify -o json
+    """
+    report = check(cluster)
+    if output_format is Format.JSON:
+        first_id = recorded_cluster(cluster)[1].first_id
+        for index, damage in enumerate(report.damage):
+            shown_id = output_id(damage.broker, first_id)
+            report.damage[index] = msgspec.structs.replace(damage, broker=shown_id)
+        output.json(report)
+    else:
+        _show(report)
+    return EXIT_CHECK_FAILED if report.damage else 0
+
+
+def check(cluster: str) -> Report:
+    """Check all files of a cluster, with a progress bar on a terminal."""
+    from kcluster.observe.files import verify as checking
+    from kcluster.observe.files.verify_target import target_of
+
+    target = target_of(cluster)
+    if output.is_quiet() or not sys.stderr.isatty():
+        return checking.verify(target, None)
+    from rich.progress import Progress
+
+    with Progress(console=output.console(is_error=True), transient=True) as bar:
+        task = bar.add_task("verify", total=None)
+
+        def progress(partition: str, done: int, total: int) -> None:
+            bar.update(task, description=partition, completed=done, total=max(total, 1))
+
+        return checking.verify(target, progress)
+
+
+def _row(damage: Damage) -> list[object]:
+    partition = f"{damage.topic}-{damage.partition}" if damage.topic else None
+    process = "coordinator" if damage.broker == COORDINATOR else damage.broker
+    offset, position = (None if at < 0 else at for at in (damage.offset, damage.position))
+    return [partition, process, damage.file, offset, position, damage.what]
+
+
+def _show(report: Report) -> None:
+    if report.damage:
+        columns = ["PARTITION", "BROKER", "FILE", "OFFSET", "BYTE", "DAMAGE"]
+        output.table(columns, list(map(_row, report.damage)), numbers=["OFFSET", "BYTE"])
+    for note in report.notes:
+        output.note(f"· {note}")
+    summary = (
+        f"{counted(report.partitions, 'partition')}, {counted(report.replicas, 'replica')},"
+        f" {counted(report.segments, 'segment')}, {counted(report.batches, 'batch')},"
+        f" {output.size(report.bytes)}"
+    )
+    if report.damage:
+        output.note(f"damage in {counted(len(report.damage), 'place')}; checked {summary}")
+    else:
+        output.tick(f"no damage; checked {summary}")

@@ -1,0 +1,287 @@
+"""`kcluster why`: print the changes of a partition or a group with their causes, from events."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+from msgspec.structs import asdict
+
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import (
+    NO_LEADER,
+    SHARE_STATE_TOPIC,
+    TopicPartition,
+    printable,
+    similar_names,
+)
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    parse_partition,
+    wall_time_ago,
+)
+from kcluster.cli.framework.parameters import argument, option
+from kcluster.errors import (
+    InvalidInput,
+    KclusterError,
+    NotFound,
+)
+from kcluster.observe.local_time import clock
+from kcluster.wire.events import isr_text
+
+if TYPE_CHECKING:
+    from kcluster.observe.causes import Change, History
+    from kcluster.observe.rebalances import GroupHistory
+    from kcluster.observe.redeliveries import ReturnedRecords
+
+app = typer.Typer()
+
+
+REQUEST_MS = 2_000
+"""How long to wait for the leader of the partition, and for transaction or group coordinators."""
+
+GROUP_PREFIX = "group:"
+
+
+class WhyFormat(enum.StrEnum):
+    TABLE = "table"
+    JSON = "json"
+
+
+@app.command()
+def why(
+    partition: str = argument(
+        "TOPIC-PARTITION|group:NAME", "A partition such as orders-0, or a group."
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    since: str | None = option("--since TIME", "Only changes of the last TIME, such as 10m or 2h."),
+    output_format: WhyFormat = option("-o, --output", "Output format.", WhyFormat.TABLE),
+) -> None:
+    """Explain the changes of a partition or a group.
+
+    For a partition, it prints each change of leader, ISR, epoch and high watermark, with its cause.
+    If the cluster runs, a transaction that holds back consumers with read_committed is shown, too.
+
+    For a group, it prints who joined, left or was too late, which partitions moved, and for how
+    long nobody read them.
+
+    For both, it prints the records that members of a share group did not accept, those with the
+    most deliveries first: who had them, and why they came back.
+
+    The changes come from the stored events, so the cluster does not have to run.
+
+    \b
+    kcluster why orders-0 --since 10m
+    kcluster why group:billing
+    """
+    from kcluster.observe.causes import empty_history, explain
+    from kcluster.observe.redeliveries import returned_records
+    from kcluster.processes.journal import read_events
+    from kcluster.supervisor_client.find import holder, recorded_cluster
+
+    since_ms = wall_time_ago(since)
+    if partition.startswith(GROUP_PREFIX):
+        _why_group(partition.removeprefix(GROUP_PREFIX), cluster, since_ms, output_format)
+        return
+    if not partition.rpartition("-")[2].isdecimal():
+        _refuse_group(partition, cluster)
+    tp = parse_partition(partition, "kcluster why orders-0")
+    directory, _ = recorded_cluster(cluster)
+    events = list(read_events(directory / "logs"))
+    history = explain(events, tp, clock)
+    if history is None:
+        if not _is_on_disk(directory, tp):
+            _refuse_group(partition, cluster)
+            similar = similar_names(tp.topic, {event.topic for event in events if event.topic})
+            raise NotFound(
+                f"there is no partition {tp}",
+                f"similar topics: {', '.join(similar)}" if similar else "it never had any events",
+                f"kcluster topic ls -c {cluster}",
+            )
+        history = empty_history(events, tp, clock)
+    returned = returned_records(each for each in events if (each.topic, each.partition) == tp)
+    _print(history, _since(returned, since_ms), since_ms, output_format)
+    last = history.changes[-1] if history.changes else None
+    is_led = last is None or (
+        last.kind != "deleted" and (last.leader != NO_LEADER or last.leader_epoch < 0)
+    )
+    if output_format is WhyFormat.TABLE and is_led and holder(directory) is not None:
+        _explain_open_transaction(tp, cluster)
+        if _is_on_disk(directory, f"{SHARE_STATE_TOPIC}-*"):
+            _explain_in_flight(cluster, None, tp)
+
+
+def _since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
+    return [each for each in returned if each.last.at_ms >= since_ms]
+
+
+def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
+    from kcluster.observe.redeliveries import returned_lines
+
+    if returned:
+        output.data("")
+        output.data("records that were not accepted, those with the most deliveries first:")
+        _print_lines(returned_lines(returned))
+
+
+def _print_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
+    for at_ms, kind, text in lines:
+        at = " " * len(clock(0)) if at_ms is None else clock(at_ms)
+        output.line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
+
+
+def _explain_in_flight(cluster: str, group: str | None, tp: TopicPartition | None) -> None:
+    """Say which records hold up this share group, or those of this partition, at present."""
+    from kcluster.cli.reports.share_group import in_flight
+    from kcluster.observe.shares import full_text, repeated_text
+
+    try:
+        found = in_flight(cluster, group)
+    except KclusterError as error:
+        output.note(f"the records in flight are unknown: {error}")
+        return
+    for name, by_partition in sorted(found.items()):
+        states = [state for each, state in by_partition.items() if tp in (None, each)]
+        for text in filter(None, (repeated_text(states), full_text(states))):
+            output.line(f"now in group {name}: {text}")
+
+
+def _explain_open_transaction(tp: TopicPartition, cluster: str) -> None:
+    """Say for which transaction consumers with read_committed wait, if there is one."""
+    from kcluster.cli.commands.transaction import explain
+    from kcluster.client.admin import Admin
+
+    try:
+        with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
+            transactions = admin.open_transactions([tp])
+            if transactions:
+                explain(tp, transactions, admin.offsets([tp])[tp].offset)
+    except KclusterError as error:
+        output.note(f"its open transactions are unknown: {error}")
+
+
+def _is_on_disk(directory: Path, tp: TopicPartition | str) -> bool:
+    """Whether a broker has files of the partition. Its events may have been deleted already."""
+    return any(directory.glob(f"broker-*/{tp}"))
+
+
+def _print(
+    history: History, returned: list[ReturnedRecords], since_ms: int, output_format: WhyFormat
+) -> None:
+    changes = [change for change in history.changes if change.at_ms >= since_ms]
+    if output_format is WhyFormat.JSON:
+        output.json({"schema": 1, **asdict(history), "changes": changes, "returned": returned})
+        return
+    tp = TopicPartition(history.topic, history.partition)
+    if history.changes:
+        output.data(f"{tp}: {_state(history.changes[-1])}")
+    for end in history.earlier_ends:
+        if end.at_ms >= since_ms:
+            output.data(f"{clock(end.at_ms)}  {end}")
+    if not history.is_whole:
+        output.data(
+            f"the stored events of partitions begin at {clock(history.journal_begins_ms)};"
+            " earlier changes are not known"
+        )
+    for change in changes:
+        output.data(f"{clock(change.at_ms)}  {change}")
+    if not changes:
+        output.note("no changes in that time" if since_ms else "no changes are stored")
+    _print_returned(returned)
+
+
+def _state(change: Change) -> str:
+    if change.kind == "deleted":
+        return "deleted"
+    parts = ["no leader" if change.leader == NO_LEADER else f"leader is broker {change.leader}"]
+    if change.leader_epoch >= 0:
+        parts.append(f"epoch {change.leader_epoch}")
+    elif change.leader == NO_LEADER:
+        parts = ["the stored events do not name its leader"]
+    if change.isr:
+        parts.append(f"ISR {isr_text(change.isr)}")
+    return ", ".join(parts)
+
+
+# --- groups -------------------------------------------------------------------------------
+
+
+def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat) -> None:
+    from kcluster.observe.rebalances import explain_group
+    from kcluster.processes.journal import read_events, stored_groups
+    from kcluster.supervisor_client.find import holder, recorded_cluster
+
+    listing = f"kcluster group ls -c {cluster}"
+    if not group:
+        raise InvalidInput(
+            "the name of the group is missing", "write it as in group:billing", listing
+        )
+    directory, _ = recorded_cluster(cluster)
+    history = explain_group(list(read_events(directory / "logs")), group, clock)
+    if not history.entries and not history.returned:
+        # A group may have only offsets, or its events may have been deleted.
+        live = _live_groups(cluster) if holder(directory) is not None else None
+        known = stored_groups(directory / "logs").union(live or ())
+        if group not in known:
+            similar = printable(", ".join(similar_names(group, known)))
+            what = "there is no group" if live is not None else "no stored event is about the group"
+            raise NotFound(
+                f"{what} {group}",
+                f"similar groups: {similar}" if similar else "no group has a similar name",
+                listing if live is not None else f"kcluster events --type group -c {cluster}",
+            )
+    _print_group(history, since_ms, output_format)
+    is_shared = history.returned or any(each.kind == "epoch" for each in history.entries)
+    if is_shared and output_format is WhyFormat.TABLE and holder(directory) is not None:
+        _explain_in_flight(cluster, group, None)
+
+
+def _refuse_group(name: str, cluster: str) -> None:
+    """Raises UsageError when `name`, which names no partition, is that of a group."""
+    from kcluster.processes.journal import stored_groups
+    from kcluster.processes.workdir import locate
+
+    if name in stored_groups(locate(cluster) / "logs"):
+        raise InvalidInput(
+            f"{name!r} names a group, not a partition",
+            "a group is written as group:NAME",
+            naming("why", GROUP_PREFIX + name, f" -c {cluster}"),
+        )
+
+
+def _live_groups(cluster: str) -> list[str] | None:
+    """The groups of a running cluster; None when it does not answer."""
+    from kcluster.client.admin import Admin
+
+    try:
+        with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
+            return [each.group for each in admin.groups()]
+    except KclusterError:
+        return None
+
+
+def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat) -> None:
+    from kcluster.observe.rebalances import lines_of
+
+    last = history.entries[-1:]
+    entries = [
+        entry
+        for entry in history.entries
+        if (entry.ended_ms or entry.at_ms) >= since_ms or (entry in last and entry.is_unfinished)
+    ]
+    returned = _since(history.returned, since_ms)
+    if output_format is WhyFormat.JSON:
+        output.json({"schema": 1, **asdict(history), "entries": entries, "returned": returned})
+        return
+    if not history.is_whole:
+        begins = clock(history.journal_begins_ms)
+        output.data(f"the stored events of groups begin at {begins}; earlier changes are not known")
+    _print_lines(line for entry in entries for line in lines_of(entry))
+    if not entries:
+        output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
+    _print_returned(returned)

@@ -1,0 +1,227 @@
+"""Candidates for command completion. The scripts of `kcluster completion` call this.
+
+    kcluster __complete WORD...     the words after `kcluster`; the last one is incomplete or empty
+
+Each candidate is printed in a line of its own, with a tab and a description. Completion has to be
+fast, so names and ids come from the directories of a cluster, not from its processes. The metavar
+of an argument decides which candidates it has, so that `--help` and completion agree.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import combinations, pairwise
+from pathlib import Path
+from typing import Any
+
+from kcluster.basics.command_hints import COMMANDS, own_names
+from kcluster.basics.model import CONTROLLER_NAMES
+
+HIDDEN = frozenset({"groups"})
+"""Short forms of other commands, which are not listed."""
+
+Candidates = Iterator[tuple[str, str]]
+"""Pairs (word, description). Words that do not begin with the incomplete word are removed later."""
+
+
+def run(words: list[str]) -> int:
+    """Print the candidates. Errors are ignored, because a shell would print them at the prompt."""
+    # bash passes --cluster=dev as three words.
+    words = [word for word in words[:-1] if word != "="] + [words[-1] if words else ""]
+    if words[-1] == "=":
+        words[-1] = ""
+    # It passes group:billing as three words, too, and replaces only what follows the last colon.
+    kept = 0
+    while len(words) > 1 and (words[-2] == ":" or words[-1].startswith(":")):
+        words[-2:] = [words[-2] + words[-1]]
+        kept = words[-1].rindex(":") + 1
+    with contextlib.suppress(Exception):
+        for word, about in dict(_candidates(own_names(words[:-1]), words[-1])).items():
+            sys.stdout.write(f"{word[kept:]}\t{about}\n" if about else f"{word[kept:]}\n")
+    return 0
+
+
+def _candidates(before: Sequence[str], current: str) -> Candidates:
+    name, _, value = current.partition("=")
+    if current.startswith("--") and "=" in current:
+        for word, about in _candidates([*before, name], value):
+            yield f"{name}={word}", about
+        return
+    command = next((word for word in before if not word.startswith("-")), "")
+    if not command:
+        found: Candidates = ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
+    elif command in COMMANDS:
+        found = _of_command(command, before, current)
+    else:
+        return
+    yield from ((word, about) for word, about in found if word.startswith(current))
+
+
+def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
+    from kcluster.cli.framework import loader
+
+    command = loader.commands(name)
+    path: list[str] = []
+    rest = list(before)
+    while hasattr(command, "commands") and rest:
+        word = rest.pop(0)
+        if word in command.commands:
+            command = command.commands[word]
+            path.append(word)
+    if hasattr(command, "commands"):
+        for subcommand, below in command.commands.items():
+            if not below.hidden:
+                yield subcommand, below.get_short_help_str()
+        return
+    options = {flag: param for param in command.params for flag in param.opts if flag[:1] == "-"}
+    arguments = [param for param in command.params if param.param_type_name == "argument"]
+    pending: Any = None
+    given = 0
+    for word in rest:
+        if pending is not None:
+            pending = None
+        elif word.startswith("-") and word != "-":
+            option = options.get(word)
+            pending = option if option is not None and not option.is_flag else None
+        else:
+            given += 1
+    if pending is not None:
+        yield from _values(pending, path, before, current)
+    elif current.startswith("-"):
+        for flag, option in options.items():
+            yield flag, (option.help or "").rstrip(".")
+        yield "--help", "Show this command's help"
+    elif arguments:
+        argument = arguments[min(given, len(arguments) - 1)]
+        if given < len(arguments) or argument.nargs < 0:
+            yield from _values(argument, path, before, current)
+
+
+def _values(param: Any, path: list[str], before: Sequence[str], current: str) -> Candidates:
+    from kcluster.cli.framework import parameters
+
+    if choices := parameters.choices(param):
+        yield from ((choice, "") for choice in choices)
+        return
+    metavar = (param.metavar or "").strip("[].")
+    words = metavar.split("|")
+    if (
+        param.name == "cluster"
+        or "CLUSTER" in words
+        or (param.name == "confirm" and path == ["purge"])
+    ):
+        yield from _clusters()
+        return
+    if metavar == "SNAPSHOT" and path != ["snapshot", "save"]:
+        yield from _snapshots(_cluster(before))
+        return
+    if metavar == "LINK":
+        yield from _links(_cluster(before))
+        return
+    if "group:NAME" in words:
+        yield from _groups(_cluster(before), current)
+        words.remove("group:NAME")
+    if "ID" in words:
+        yield from _brokers(_cluster(before))
+        words.remove("ID")
+    if len(words) > 1 or (words and words[0].islower()):
+        yield from ((word, "") for word in words if not word.isupper() or param.name != "mutant")
+    takes_topic = "TOPIC" in metavar or param.name in ("topic", "topics")
+    if takes_topic or (path[:1] == ["topic"] and metavar.startswith("NAME") and path != CREATE):
+        only_partitions = "TOPIC-PARTITION" in words
+        yield from _topics(_cluster(before), current, only_partitions=only_partitions)
+
+
+CREATE = ["topic", "create"]
+
+
+# --- names of clusters, brokers and topics ----------------------------------------------------
+
+
+def _cluster(before: Sequence[str]) -> str:
+    """The name of the cluster that the command line is about."""
+    from kcluster.cli.framework.options import DEFAULT_CLUSTER
+
+    for flag, value in pairwise(before):
+        if flag in ("-c", "--cluster"):
+            return value
+    joined = [word.partition("=")[2] for word in before if word.startswith("--cluster=")]
+    if joined or "KCLUSTER_CLUSTER" in os.environ:
+        return joined[-1] if joined else os.environ["KCLUSTER_CLUSTER"]
+    from kcluster.cli.framework import defaults
+
+    value, _ = defaults.read(defaults.files()).get((defaults.CLUSTER,), (DEFAULT_CLUSTER, None))
+    return str(value)
+
+
+def _clusters() -> Candidates:
+    from kcluster.supervisor_client.find import has_cluster, holder, list_recorded
+    from kcluster.supervisor_client.saved import saved_names
+
+    yield from ((name, "saved") for name in saved_names())
+    for name, directory in list_recorded():
+        if not has_cluster(directory):
+            yield name, "its directory is missing"
+        else:
+            yield name, "stopped" if holder(directory) is None else "running"
+
+
+def _brokers(cluster: str) -> Candidates:
+    from kcluster.processes.workdir import locate, read_cluster
+
+    known = read_cluster(locate(cluster))
+    for broker in known.brokers if known is not None else []:
+        yield str(broker.id), f"port {broker.port}"
+
+
+def _links(cluster: str) -> Candidates:
+    brokers = [id for id, _ in _brokers(cluster)]
+    yield from ((f"{one}-{other}", "") for one, other in combinations(brokers, 2))
+    yield from ((f"{id}-{name}", "") for id in brokers for name in CONTROLLER_NAMES)
+
+
+def _snapshots(cluster: str) -> Candidates:
+    from kcluster.processes.snapshot_files import list_snapshots
+    from kcluster.supervisor_client.find import locate
+
+    for snapshot in list_snapshots(locate(cluster)):
+        yield snapshot.name, ""
+
+
+def _groups(cluster: str, current: str) -> Candidates:
+    """The groups that the stored events name, each as group:NAME."""
+    from kcluster.processes.journal import stored_groups
+    from kcluster.processes.workdir import locate
+
+    if "group:".startswith(current[: len("group:")]):
+        names = stored_groups(locate(cluster) / "logs")
+        yield from ((f"group:{name}", "") for name in sorted(names) if name.isprintable())
+
+
+def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
+    """Topics, from the names of partition directories.
+
+    Partitions follow when the name of a topic is complete, or with `only_partitions`.
+    """
+    from kcluster.processes.workdir import locate
+
+    brokers = locate(cluster).glob("broker-*")
+    partitions = sorted({tp for directory in brokers for tp in _partitions(directory)})
+    is_internal = current.startswith("_")
+    counts = Counter(topic for topic, _ in partitions if is_internal or not topic.startswith("__"))
+    for topic, count in counts.items():
+        if not only_partitions:
+            yield topic, f"{count} partition{'s' if count > 1 else ''}"
+        if only_partitions or current.startswith(f"{topic}-"):
+            yield from ((f"{topic}-{number}", "") for of, number in partitions if of == topic)
+
+
+def _partitions(directory: Path) -> Iterator[tuple[str, int]]:
+    for entry in os.scandir(directory):
+        topic, _, number = entry.name.rpartition("-")
+        if topic and number.isdecimal():
+            yield topic, int(number)

@@ -1,0 +1,396 @@
+"""How a command connects to brokers: with the options --tls, --ca, --user, --password-file and
+--client-config, which each command with --bootstrap has. Each command with --registry also has the
+options --registry-..., for its schema registry.
+
+Their callbacks store the values here, since one process runs one command. A saved name, as in
+`-c prod`, stands for an address together with such values.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import typer
+
+from kcluster.basics import command_hints
+from kcluster.cli.framework.parameters import flag, option
+from kcluster.errors import InvalidInput, UsageError
+
+if TYPE_CHECKING:
+    from kcluster.client.connect import Target
+    from kcluster.registry.client import RegistryClient
+
+_given: dict[str, Any] = {}
+"""The values of the options below that this command line has."""
+_given_for_registry: dict[str, Any] = {}
+
+
+def _note(param: typer.CallbackParam, value: Any) -> None:
+    given = _given_for_registry if str(param.name).startswith("registry") else _given
+    given.pop(str(param.name), None)
+    if value:
+        given[str(param.name)] = value
+
+
+def forget_files() -> None:
+    """Begin a new command line, which reads its properties files again."""
+    _settings.cache_clear()
+
+
+def address_in(file: str) -> str:
+    """The `bootstrap.servers` of a properties file, or "". May raise UsageError."""
+    from kcluster.client import properties
+
+    return _settings(file).get(properties.BOOTSTRAP, "")
+
+
+def address(context: typer.Context, bootstrap: str | None) -> str | None:
+    """Callback of --bootstrap: without that option, the address that is saved under the name of -c,
+    if there is one."""
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(context.params["cluster"]) if bootstrap is None else None
+    if saved is None:
+        return bootstrap
+    command_hints.remember_saved()
+    return saved.bootstrap
+
+
+def options(
+    tls: bool = flag("--tls", "Encrypt connections with TLS.", callback=_note),
+    ca: str | None = option(
+        "--ca FILE",
+        "Certificates to trust, as PEM, instead of the system's; implies --tls.",
+        callback=_note,
+    ),
+    user: str | None = option("--user NAME", "Sign in as this user.", callback=_note),
+    password_file: str | None = option(
+        "--password-file FILE",
+        "File with the user's password. A user that kcluster has made needs none.",
+        callback=_note,
+    ),
+    client_config: str | None = option(
+        "--client-config FILE",
+        "Properties file of a Kafka client with all these settings.",
+        callback=_note,
+    ),
+) -> None:
+    """Declares the options."""
+
+
+def registry_options(
+    registry_ca: str | None = option(
+        "--registry-ca FILE", "Certificates to trust for the registry, as PEM.", callback=_note
+    ),
+    registry_user: str | None = option(
+        "--registry-user NAME", "Sign in to the registry as this user.", callback=_note
+    ),
+    registry_password_file: str | None = option(
+        "--registry-password-file FILE", "File with the password of that user.", callback=_note
+    ),
+) -> None:
+    """Declares the options of each command that has --registry."""
+
+
+def target(cluster: str, bootstrap: str | None) -> Target:
+    """The brokers at `bootstrap`, or those of `cluster` if that is None, with the given options.
+
+    Raises UsageError when these do not go together, or a file cannot be read."""
+    to = _target(cluster, bootstrap, _values(cluster))
+    return _restricted(to, cluster) if command_hints.is_saved() else to
+
+
+def _restricted(to: Target, name: str) -> Target:
+    """The target, which sends no changes if `name` is a read-only name."""
+    from dataclasses import replace
+
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(name)
+    return replace(to, is_read_only=saved is not None and saved.is_read_only)
+
+
+def is_local(bootstrap: str | None) -> bool:
+    """Whether the command is for a cluster of this machine."""
+    return bootstrap is None and ("client_config" not in _given or command_hints.is_local())
+
+
+def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient | None:
+    """The schema registry at `url`, which is the value of --registry; else the one of the saved
+    name, the properties file or the local cluster. Without one, nothing is imported for it."""
+    given, file = _registry_values(cluster, url), _values(cluster).get("client_config", "")
+    if (client := _named_registry(given, file)) is not None:
+        return client
+    from kcluster.supervisor_client.find import running_cluster
+
+    if is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
+        from kcluster.cli.framework.registry_options import of_cluster
+
+        return of_cluster(cluster, url, target(cluster, None).security, given)
+    if given:
+        what = f"--{next(iter(given)).replace('_', '-')} needs --registry"
+        raise InvalidInput(what, "no schema registry is known", "--registry URL")
+    return None
+
+
+def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
+    """Return the client that `registry` finds. Raises UsageError when there is no registry."""
+    client = registry(cluster, bootstrap, url)
+    if client is not None:
+        return client
+    if is_local(bootstrap):
+        why = "it was started without --schema-registry; for another registry, use --registry URL"
+        hint = "kcluster down && kcluster up --schema-registry"
+        raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
+    why = "brokers do not know the address of a registry"
+    raise InvalidInput("no schema registry is named", why, "--registry URL")
+
+
+class NewName(NamedTuple):
+    """The name under which a cluster is to be saved."""
+
+    name: str
+    is_read_only: bool
+
+
+def new_name(save: str | None, save_read_only: str | None) -> NewName | None:
+    """What --save or --save-read-only asks for. Raises UsageError when both are given."""
+    if save_read_only is None:
+        return None if save is None else NewName(save, is_read_only=False)
+    if save is not None:
+        why = "a command saves one name"
+        raise InvalidInput("--save cannot be used with --save-read-only", why)
+    return NewName(save_read_only, is_read_only=True)
+
+
+def external(
+    cluster: str, bootstrap: str | None, new: NewName | None, url: str | None = None
+) -> tuple[str, Target | None]:
+    """For commands that show a local cluster in more detail than any other: what to call the
+    cluster, and its `target` unless it is the local one. It is saved as `new`. `url` is the value
+    of --registry."""
+    if bootstrap is None and command_hints.is_local():
+        if _given or new is not None:
+            saving = "save-read-only" if new and new.is_read_only else "save"
+            name = next(iter(_given), saving).replace("_", "-")
+            why = "a cluster of this machine has a name, and is shown without a sign-in"
+            raise InvalidInput(f"--{name} needs --bootstrap", why, "-b HOST:PORT")
+        return cluster, None
+    to = target(cluster, bootstrap)
+    if new is not None:
+        _save(new, cluster, to, url)
+        return new.name, _restricted(to, new.name)
+    return cluster if command_hints.is_saved() else str(to.where).split(",")[0], to
+
+
+def saved_target(name: str) -> Target | None:
+    """The cluster that is saved under this name, with its own credentials. None for other names."""
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(name)
+    if saved is None:
+        return None
+    return _restricted(_target(name, saved.bootstrap, _saved_values(name)), name)
+
+
+def side(
+    name: str | None, file: str | None, url: str | None, option: str
+) -> tuple[Target, RegistryClient | None]:
+    """One of the two clusters of `copy`, and its schema registry. `name` is a local name, a saved
+    name or addresses; None for the addresses in the properties `file`. `url` is that of a registry,
+    and `option` the one that gives `name`. Raises UsageError for a read-only name as the target."""
+    from kcluster.client import properties
+    from kcluster.client.connect import Target
+    from kcluster.registry.client import local_registry
+    from kcluster.supervisor_client.saved import read_saved, refuse_read_only
+
+    is_address = name is None or ":" in name
+    saved = None if is_address else read_saved(str(name))
+    if saved and option != "--from":
+        refuse_read_only(str(name), f"a copy to {name}")
+    address = saved.bootstrap if saved else name if is_address else None
+    values = _saved_values(str(name)) if saved and not file else {}
+    file = file or values.get("client_config")
+    settings = _settings(file) if file else {}
+    if name is None and not (address := settings.get(properties.BOOTSTRAP)):
+        why = "the command does not know to which Kafka it has to connect"
+        raise InvalidInput(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT")
+    if file:
+        to = Target(address, None if address else name, properties.security(settings, file))
+    else:
+        to = _target(str(name), address, values)
+    to = _restricted(to, str(name)) if saved else to
+    given = _saved_values(str(name), of_registry=True) if saved else {}
+    given = {"registry": url} if url else given
+    client = _named_registry(given, file or "")
+    return to, client or (None if address else local_registry(str(name)))
+
+
+def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | None:
+    """The registry that the options in `given` or the properties `file` name, if there is one."""
+    settings = _settings(file) if file else {}
+    own = settings.get("schema.registry.url", "").strip()
+    if "registry" not in given and not own:
+        return None
+    from kcluster.cli.framework.registry_options import named
+
+    return named(given, own, settings, file)
+
+
+def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
+    """Save the address and the options under a name, if they let us connect."""
+    from kcluster.cli.framework import output
+    from kcluster.processes.small_files import replace_file
+    from kcluster.supervisor_client import find, saved
+
+    name = new.name
+    if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
+        why = "it is that of a cluster of this machine, or the default one"
+        raise InvalidInput(f"the name {name} is taken", why, "kcluster ls")
+    if not new.is_read_only:
+        saved.refuse_read_only(name, "--save", f"kcluster forget -c {name}")
+        if to.is_read_only:
+            saved.refuse_read_only(cluster, "--save", "the option --save-read-only in its place")
+    to.reach().close()
+    values = _values(cluster) | _registry_values(cluster, url)
+    if "registry" in values:
+        from kcluster.registry.client import split_url
+
+        values["registry"], user, password = split_url(values["registry"])
+        if user or password:
+            output.note(
+                "the sign-in in the URL of the registry is not saved; --registry-user and"
+                " --registry-password-file are"
+            )
+    for key in [key for key in values if key.endswith(("ca", "password_file", "client_config"))]:
+        if not (path := Path(values[key]).expanduser().absolute()).is_file():
+            why = f"a saved name remembers where a file is, and {values[key]} is no regular file"
+            raise InvalidInput(f"--{key.replace('_', '-')} cannot be saved", why)
+        values[key] = str(path)
+    file = find.saved_file(name)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    values |= {"is_read_only": new.is_read_only, "confirms_deletion": True}
+    replace_file(file, saved.SavedCluster(str(to.where), **values).encoded())
+    limit = "; nothing can be changed through this name" if new.is_read_only else ""
+    output.tick(f"-c {name} means the Kafka cluster at {to.where} from now on{limit}")
+
+
+def _values(cluster: str) -> dict[str, Any]:
+    """The values of the options. Those of the command line override those that are saved."""
+    if not command_hints.is_saved() or "client_config" in _given:
+        return dict(_given)
+    saved = _saved_values(cluster)
+    if _given:
+        saved.pop("client_config", None)
+    if "user" in _given:
+        saved.pop("password_file", None)
+    return saved | _given
+
+
+def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
+    """Return the options for the registry. Saved credentials apply only to the saved URL."""
+    if url is not None:
+        return {"registry": url, **_given_for_registry}
+    is_saved = command_hints.is_saved() and "client_config" not in _given
+    saved = _saved_values(cluster, of_registry=True) if is_saved else {}
+    if "registry_user" in _given_for_registry:
+        saved.pop("registry_password_file", None)
+    return saved | _given_for_registry
+
+
+def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
+    from kcluster.supervisor_client.saved import read_saved
+
+    saved = read_saved(name)
+    values = {} if saved is None else saved.options()
+    return {key: each for key, each in values.items() if key.startswith("registry") == of_registry}
+
+
+@functools.cache
+def _settings(file: str) -> dict[str, str]:
+    """The settings of a properties file. It is read once, because it may be a pipe."""
+    from kcluster.cli.reports import waiting
+    from kcluster.client import properties
+
+    with waiting.shown():
+        return properties.settings(Path(file))
+
+
+def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
+    from kcluster.client.connect import Target
+
+    if not given:
+        return Target(bootstrap) if bootstrap is not None else Target(cluster=cluster)
+    if "client_config" in given:
+        return _from_file(cluster, bootstrap, given)
+    from kcluster.client.security import ClientSecurity
+
+    user, password = given.get("user", ""), _password(given)
+    has_tls, ca = "tls" in given, given.get("ca", "")
+    if bootstrap is None:
+        from dataclasses import replace
+
+        from kcluster.client.local_user import local_security
+
+        bootstrap, security = local_security(cluster, user or None, password)
+        security = replace(security, has_tls=has_tls, ca=ca or security.ca)
+        return Target(bootstrap, security=security)
+    if user and not password:
+        raise InvalidInput(
+            "--user needs --password-file",
+            "kcluster knows only the passwords of users that it has made",
+            f"--user {command_hints.quoted(user)} --password-file FILE",
+        )
+    security = ClientSecurity(has_tls=has_tls, ca=ca, user=user, password=password)
+    return Target(bootstrap, security=security)
+
+
+def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
+    from kcluster.cli.reports import waiting
+    from kcluster.client import properties
+    from kcluster.client.connect import Target
+
+    if len(given) > 1:
+        other = next(name for name in given if name != "client_config").replace("_", "-")
+        raise InvalidInput(
+            f"--{other} cannot be used with --client-config",
+            "the file has all settings of security",
+        )
+    file = given["client_config"]
+    with waiting.shown():
+        security = properties.security(_settings(file), str(Path(file)))
+    if bootstrap is None and command_hints.target()[:1] != ("-c",):
+        bootstrap = address_in(file) or _local(cluster, file)
+    return Target(bootstrap, cluster if bootstrap is None else None, security)
+
+
+def _local(cluster: str, file: str) -> str:
+    """The address of a cluster of this machine, for a properties file without one."""
+    from kcluster.supervisor_client.find import running_cluster
+
+    try:
+        return running_cluster(cluster).bootstrap
+    except UsageError as error:
+        raise UsageError(
+            f"{file} has no bootstrap.servers, and {error.what}",
+            "the command does not know to which Kafka it has to connect",
+            "-b HOST:PORT",
+            error.exit_code,
+        ) from None
+
+
+def _password(given: Mapping[str, Any]) -> str:
+    """The first line of --password-file; "" without that option."""
+    path = given.get("password_file")
+    if path is None:
+        return ""
+    if "user" not in given:
+        raise InvalidInput(
+            "--password-file needs --user", "a password belongs to a user", "--user NAME"
+        )
+    from kcluster.supervisor_client.passwords import given_password
+
+    return given_password(Path(path))

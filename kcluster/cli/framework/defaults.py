@@ -1,0 +1,260 @@
+"""Values from config files and environment variables, for options that are not on the command line.
+
+The first place that has a value wins:
+
+    command line > KCLUSTER_* variables > ./kcluster.toml > the user's config.toml > default
+
+`precedence` applies this order to the options that together choose a cluster.
+
+A config file looks like this:
+
+    cluster = "dev"            # for all commands
+    [up]                       # options of a command, by their long names
+    brokers = 5
+    [up.options]               # broker configs, as set with -X
+    "log.retention.ms" = 60000
+    [topic.create]
+    partitions = 6
+
+Click reads both: the values of files become its default map, and each option gets the name of its
+environment variable. Without config files this costs two system calls; the TOML parser is only
+imported when a file exists.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NoReturn
+
+from kcluster.basics.command_hints import COMMANDS, SYNONYMS
+from kcluster.cli.framework import parameters
+from kcluster.errors import InvalidInput
+
+PROJECT_FILE = Path("kcluster.toml")
+ENVIRONMENT = "KCLUSTER"
+"""Prefix of environment variables, such as KCLUSTER_UP_BROKERS."""
+OPTIONS = "options"
+"""Name of the table with the configs that -X sets."""
+CLUSTER = "cluster"
+
+ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "permanent", "yes")
+"""Options that delete data. Files and variables cannot set them, so that no data is ever deleted
+because of a forgotten setting."""
+
+Keys = tuple[str, ...]
+"""The path of a value in a config file, such as ("up", "brokers")."""
+Values = dict[Keys, tuple[Any, Path]]
+"""Values by their path, each with the file that sets it."""
+
+
+def user_file() -> Path:
+    if sys.platform == "linux":  # the result of platformdirs, without the time for its import
+        home = os.environ.get("XDG_CONFIG_HOME", "").strip() or "~/.config"
+        return Path(home).expanduser() / "kcluster" / "config.toml"
+    import platformdirs
+
+    return platformdirs.user_config_path("kcluster", appauthor=False) / "config.toml"
+
+
+def files(*, without_project: bool = False) -> list[Path]:
+    """The config files that exist. Later ones override earlier ones."""
+    config_files = [user_file()] if without_project else [user_file(), PROJECT_FILE]
+    return [file for file in config_files if file.is_file()]
+
+
+def read(config_files: list[Path]) -> Values:
+    """The values of all these files. Raises UsageError when a file cannot be read or parsed."""
+    found: Values = {}
+    for file in config_files:
+        for path, value in _flat(_parsed(file)):
+            found[path] = value, file
+    return found
+
+
+def _parsed(file: Path) -> dict[str, Any]:
+    from kcluster.observe.files import encodings
+
+    return encodings.read_toml(file, "kcluster config path")
+
+
+def _flat(table: dict[str, Any], path: Keys = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
+    for name, value in table.items():
+        # Config names contain dots. TOML reads an unquoted `log.retention.ms` as nested tables.
+        if isinstance(value, dict):
+            yield from _flat(value, (*path, name))
+        else:
+            yield (*path, name), value
+
+
+# --- for a command ----------------------------------------------------------------------------
+
+
+def default_map(root: Any, command: str, values: Values) -> dict[str, Any]:
+    """Click's default map for one command or group, given by its name.
+
+    Raises UsageError for an unknown key or an invalid value. Options of other commands are not
+    checked.
+    """
+    for path, (_, file) in values.items():
+        if path == (CLUSTER,):
+            continue
+        if path[0] not in COMMANDS or len(path) == 1:
+            _unknown(path, 0, file, [CLUSTER, *COMMANDS])
+    if command not in root.commands:
+        return {}
+    return {command: _command_defaults(root.commands[command], (command,), values)}
+
+
+def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any]:
+    if hasattr(command, "commands"):
+        for given, (_, file) in values.items():
+            is_below = given[: len(path)] == path
+            if is_below and (
+                len(given) < len(path) + 2 or given[len(path)] not in command.commands
+            ):
+                _unknown(given, len(path), file, list(command.commands))
+        return {
+            name: _command_defaults(below, (*path, name), values)
+            for name, below in command.commands.items()
+        }
+    known = options_by_key(command)
+    found: dict[str, Any] = {}
+    pairs: list[str] = []
+    for given, (value, file) in values.items():
+        if given[: len(path)] != path:
+            continue
+        name, *rest = (part.replace("_", "-") for part in given[len(path) :])
+        if name == OPTIONS and OPTIONS in known and rest:
+            pairs.append(f"{'.'.join(given[len(path) + 1 :])}={_text(value)}")
+        elif name in ONLY_ON_COMMAND_LINE and name in known:
+            raise InvalidInput(f"{file}: {'.'.join(given)} can only be set on the command line",
+                             "it deletes data", f"kcluster {path[0]} --help")  # fmt: skip
+        elif rest or name not in known or name == OPTIONS:
+            _unknown(given, len(path), file, list(known))
+        else:
+            found[known[name].name] = _converted(known[name], given, value, file)
+    if pairs:
+        found[known[OPTIONS].name] = pairs
+    if (CLUSTER,) in values and CLUSTER in known:
+        value, file = values[CLUSTER,]
+        for_all = _converted(known[CLUSTER], (CLUSTER,), value, file)
+        # The table of a command wins, but that of the user's file not against the project's file.
+        if CLUSTER not in found or values[*path, CLUSTER][1] == user_file() != file:
+            found[CLUSTER] = for_all
+    return found
+
+
+def in_file(file: Path, command: str) -> dict[str, str]:
+    """The values that one file has for a command such as "topic delete", by their keys. This
+    includes values that another file overrides."""
+    path, values = tuple(command.split()), dict(_flat(_parsed(file)))
+    found = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
+    found |= {keys[-1]: value for keys, value in values.items() if keys[:-1] == path}
+    return {key.replace("_", "-"): _text(value) for key, value in found.items()}
+
+
+def options_by_key(command: Any) -> dict[str, Any]:
+    """The options of a command, by each of their keys in a config file."""
+    options = [param for param in command.params if param.param_type_name == "option"]
+    return {key: option for option in options for key in _keys_of(option)}
+
+
+def _keys_of(option: Any) -> list[str]:
+    """The keys of an option in a config file: its long names, or `options` for -X."""
+    if "-X" in option.opts:
+        return [OPTIONS]
+    long = [name[2:] for name in option.opts if name.startswith("--")]
+    return long or [option.name.replace("_", "-")]
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, list):
+        return ",".join(map(_text, value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
+    """The value in the form in which click reads it from a command line.
+
+    Raises UsageError when it is not valid. Click would raise an error, too, but without the name of
+    the file.
+    """
+    why = ""
+    if param.is_flag:
+        if isinstance(value, bool):
+            return value
+        why = "the value has to be true or false"
+    elif isinstance(value, list) != param.multiple or isinstance(value, dict):
+        why = "the value has to be a list" if param.multiple else "only one value is allowed"
+    else:
+        try:
+            several = value if param.multiple else [value]
+            for each in several:
+                parameters.reader(param).read(_text(each))
+            return [_text(each) for each in several] if param.multiple else _text(value)
+        except parameters.ClickException as error:
+            why = error.message
+    raise InvalidInput(
+        f"{file}: {'.'.join(path)} = {_text(value)}", why, "kcluster config path"
+    ) from None
+
+
+def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
+    """Raise UsageError because `keys[at]` is none of `known`, or is not a table as it should be."""
+    import difflib
+
+    own_name = SYNONYMS.get(" ".join(keys[: at + 1]), "").split()[-1:]
+    near = own_name or difflib.get_close_matches(keys[at], known, 3, 0.5)
+    why = f"did you mean {' or '.join(near)}?" if near else f"known keys: {', '.join(known[:12])}"
+    if keys[at] in known:
+        is_value = len(keys) == at + 1
+        why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
+    raise InvalidInput(f"{file}: unknown key {'.'.join(keys)}", why, "kcluster config --help")
+
+
+def name_variables(root: Any) -> None:
+    """Give each option its environment variable, such as KCLUSTER_TOPIC_CREATE_PARTITIONS. An
+    option with several names gets the last of their variables that is set."""
+    for path, command in parameters.commands_in(root):
+        for key, option in options_by_key(command).items():
+            variable = re.sub("[ -]", "_", f"{ENVIRONMENT} {path} {key}").upper()
+            is_free = not option.envvar or (len(_keys_of(option)) > 1 and os.environ.get(variable))
+            if is_free and key not in ONLY_ON_COMMAND_LINE:
+                option.envvar = variable
+
+
+# --- `up --file` ------------------------------------------------------------------------------
+
+
+def take_file(context: Any, file: Path | None) -> Path | None:
+    """Callback of `up --file`: use this file instead of ./kcluster.toml.
+
+    Click calls it before it reads the other options.
+    """
+    if file is not None:
+        values = read([*files(without_project=True), file])
+        root = context.find_root().command
+        context.default_map = default_map(root, context.info_name, values)[context.info_name]
+    return file
+
+
+def names_a_file(command: str, arguments: list[str]) -> bool:
+    """Whether the command line has `up --file`, or `-f` alone or among short options as in `-df`.
+    Then ./kcluster.toml is not read at all."""
+    return command == "up" and any(
+        word.startswith("--file") or (word[:1] == "-" != word[1:2] and "f" in word)
+        for word in arguments
+    )
+
+
+def with_file(context: Any, param: Any, given: list[str] | None) -> list[str] | None:
+    """Callback of -X: configs from the command line are added to those from a file, and override
+    them."""
+    from_file = (context.default_map or {}).get(param.name) or []
+    if not given or given == from_file:
+        return given
+    return [*from_file, *given]

@@ -1,0 +1,174 @@
+"""What commands share when they use Admin: connecting, finding topics by name, wording errors."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+
+from kcluster.basics.command_hints import is_local, is_saved
+from kcluster.basics.model import (
+    TopicPartition,
+    by_topic,
+    consecutive,
+    counted,
+    deleted_unread,
+    printable,
+)
+from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER
+from kcluster.cli.reports import waiting
+from kcluster.client.admin import GROUPS_MS, Admin, admin_for
+from kcluster.client.connect import Target
+from kcluster.client_core.admin import OPERATION_MS
+from kcluster.errors import (
+    ApiError,
+    ErrorCode,
+    NotFound,
+    TimedOut,
+    UsageError,
+)
+
+
+@contextmanager
+def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
+    """An Admin for a command that works only with a cluster of this machine. An ApiError in the
+    `with` block becomes a UsageError that says `what` failed."""
+    with waiting.shown(), admin_for(Target(cluster=cluster)) as admin:
+        try:
+            yield admin
+        except ApiError as error:
+            if error.code is ErrorCode.REQUEST_TIMED_OUT:
+                raise TimedOut(what, error.with_code, f"kcluster status -c {cluster}") from None
+            raise refusal(what, error, hint) from None
+
+
+@contextmanager
+def admin_of(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
+    """An Admin for the cluster at `bootstrap`, or for `cluster` if that is None. An ApiError that
+    the `with` block does not handle becomes a UsageError."""
+    with waiting.shown(), _admin(cluster, bootstrap, OPERATION_MS) as admin:
+        try:
+            yield admin
+        except ApiError as error:
+            why = "" if str(error) == error.code.name else error.code.name
+            hint = f"kcluster topic ls{where(cluster, bootstrap)}"
+            raise UsageError(str(error), why, hint) from None
+
+
+def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
+    return admin_for(connection_options.target(cluster, bootstrap), timeout_ms)
+
+
+def where(cluster: str, bootstrap: str | None) -> str:
+    """The options that a hint has to repeat so that its command uses the same cluster, such as
+    " -c NAME". Empty for the default cluster."""
+    if bootstrap is not None and not is_saved():
+        return f" -b {bootstrap}"
+    return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
+
+
+@contextmanager
+def refusing(
+    what: str, hint: str | Callable[[ApiError], str], admin: Admin | None = None, topic: str = ""
+) -> Iterator[None]:
+    """Turn an ApiError in the `with` block into a UsageError that says `what` failed. With
+    `admin`, the error for an unknown `topic` lists existing topics with similar names. `hint`
+    may be a function that makes the hint from the error."""
+    try:
+        yield
+    except ApiError as error:
+        why = None if error.message == what else error.message
+        if topic and error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            what = f"access to topic {topic} is denied"
+        if admin is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            why = similar(topic, [each.name for each in admin.topics(internal=True)]) or why
+        advice = hint if isinstance(hint, str) else hint(error)
+        raise refusal(what, ApiError(error.code, why), advice) from None
+
+
+@contextmanager
+def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
+    """For --if-exists: if `is_wanted`, end the `with` block without an error when `refusing` finds
+    that the topic does not exist."""
+    try:
+        yield
+    except NotFound:
+        if not is_wanted:
+            raise
+        output.note(f"there is no topic {topic}")
+
+
+@contextmanager
+def coordinators_admin(
+    cluster: str, bootstrap: str | None = None, subject: str = "consumer groups"
+) -> Iterator[Admin]:
+    """An Admin for consumer groups, or for transactions, which `subject` says. An ApiError in the
+    `with` block becomes a UsageError."""
+    with waiting.shown(), _admin(cluster, bootstrap, GROUPS_MS) as admin:
+        try:
+            yield admin
+        except ApiError as error:
+            kind = TimedOut if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
+            hint = f"kcluster status{where(cluster, bootstrap) or f' -c {cluster}'}"
+            raise kind(f"the request about {subject} failed", error.with_code, hint) from None
+
+
+def ranges(partitions: Sequence[TopicPartition]) -> str:
+    """Partitions in short form, such as "clicks 1; orders 0-3,7"."""
+    texts = []
+    for topic, indexes in by_topic(partitions).items():
+        runs = consecutive(indexes)
+        parts = (f"{first}" if first == last else f"{first}-{last}" for first, last in runs)
+        texts.append(f"{topic} {','.join(parts)}")
+    return "; ".join(texts)
+
+
+def as_objects(partitions: Iterable[TopicPartition]) -> list[dict[str, object]]:
+    """Partitions for JSON output, each with the fields `topic` and `partition`."""
+    return [tp._asdict() for tp in partitions]
+
+
+def note_deleted(counts: Mapping[TopicPartition, int]) -> None:
+    """Print how many records of which partitions were deleted before they were read, if any."""
+    if counts:
+        output.note(f"{deleted_unread(sum(counts.values()))}: {ranges(list(counts))}")
+
+
+def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[TopicPartition]:
+    """The partitions that these texts name, sorted. Each text is `TOPIC` or `TOPIC-P`. If there is
+    both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. Raises NotFound when
+    there is neither. `at` is the result of `where`."""
+    counts = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
+    partitions: set[TopicPartition] = set()
+    for text in texts:
+        name, _, index = text.rpartition("-")
+        if text in counts:
+            partitions.update(TopicPartition(text, each) for each in range(counts[text]))
+        elif name not in counts or not index.isdecimal():
+            error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar(text, counts))
+            raise refusal(f"there is no topic {text}", error, f"kcluster topic ls{at}")
+        elif int(index) < counts[name]:
+            partitions.add(TopicPartition(name, int(index)))
+        else:
+            why = f"{name} has {counted(counts[name], 'partition')}, numbered from 0"
+            hint = f"kcluster topic describe {name}{at}"
+            raise NotFound(f"there is no partition {text}", why, hint)
+    return sorted(partitions)
+
+
+def similar(name: str, known: Iterable[str]) -> str:
+    """A text that lists the known names that are similar to `name`; "" if there is none."""
+    from kcluster.cli.records import options
+
+    near = options.near(name, known)
+    return printable(f"similar names: {', '.join(near)}") if near else ""
+
+
+def refusal(what: str, error: ApiError, hint: str) -> UsageError:
+    """The error with which a command ends when the cluster has refused `what`."""
+    if error.code is ErrorCode.SECURITY_DISABLED:
+        hint = ""  # The message of the broker says how to get ACLs.
+    elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local():
+        hint = "kcluster acl ls"  # The owner of a local cluster may read the ACLs.
+    kind = NotFound if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else UsageError
+    return kind(what, error.with_code, hint)

@@ -1,0 +1,78 @@
+"""Finds the module of a command, and makes the command from it.
+
+Each module has a Typer `app`. When the app has a name, its commands form a group, such as
+`kcluster topic create`; otherwise they are commands of kcluster itself.
+"""
+
+from __future__ import annotations
+
+import importlib
+from functools import partial
+from typing import Any, Final
+
+import typer
+
+from kcluster.basics.command_hints import COMMANDS, SECTIONS
+from kcluster.cli.framework import changes, connection_options, output, parameters, precedence
+from kcluster.cli.framework.parameters import flag
+
+MODULES: Final = {
+    **dict.fromkeys(("down", "purge", "forget", "ls", "version"), "clusters"),
+    **dict.fromkeys(("start-broker", "stop-broker", "restart-broker"), "brokers"),
+    **dict.fromkeys(("pause-broker", "resume-broker", "add-broker"), "brokers"),
+    "kill-broker": "kill",
+    "remove-broker": "remove",
+    "dump-segment": "dump",
+    "elect-leaders": "elect",
+}
+"""The modules in `kcluster.cli` of those commands that are not in the module with their name."""
+
+
+def commands(name: str = "") -> Any:
+    """The command `kcluster`, with the commands in the module of `name`, because importing all
+    modules takes long. It has all commands when there is none of that name.
+
+    All commands also have the option --quiet, and those that take addresses the options of `login`.
+    Before a command runs, `precedence` chooses its cluster, and `changes` may refuse it.
+    """
+    app = typer.Typer(
+        name="kcluster",
+        help="A real, replicated, Kafka-compatible log cluster on this machine.",
+        add_completion=False,
+        no_args_is_help=True,
+        rich_markup_mode=None,
+        pretty_exceptions_enable=False,
+        context_settings={"help_option_names": ["-h", "--help"]},
+    )
+    app.callback()(lambda: None)  # without it, Typer makes no group of a single command
+    wanted = [name] if name in COMMANDS else COMMANDS
+    for module in dict.fromkeys(MODULES.get(each, each) for each in wanted):
+        app.add_typer(importlib.import_module(f"kcluster.cli.{module}").app)
+    additions: parameters.Additions = {
+        **dict.fromkeys(changes.QUESTIONS, changes.options),
+        **dict.fromkeys(("bootstrap", "second"), connection_options.options),
+        "registry": connection_options.registry_options,
+        "": _common,
+    }
+    root = parameters.make(app, additions)
+    parameters.list_in_sections(root, SECTIONS)
+    for path, command in parameters.commands_in(root):
+        parameters.overrule(command, partial(precedence.overruled, path))
+        parameters.precede(command, partial(_before, path))
+    return root
+
+
+def _before(command: str, context: Any) -> None:
+    precedence.explain(context)
+    changes.check(command, context)
+
+
+def _choose_quiet(value: bool) -> None:
+    if value:
+        output.be_quiet()
+
+
+def _common(
+    quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=_choose_quiet),
+) -> None:
+    """Declares the options that all commands have."""

@@ -1,0 +1,192 @@
+"""Options that several commands share, and the parsers of their values."""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import time
+from collections.abc import Container
+from typing import Annotated
+
+from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
+from kcluster.cli.framework import connection_options
+from kcluster.cli.framework.numbers import milliseconds, whole
+from kcluster.cli.framework.parameters import shared
+from kcluster.errors import InvalidInput
+
+__all__ = ["milliseconds"]
+
+ClusterName = Annotated[
+    str, shared("-c, --cluster NAME", "Name of the cluster.", envvar="KCLUSTER_CLUSTER")
+]
+
+Bootstrap = Annotated[
+    str | None,
+    shared(
+        "-b, --bootstrap HOST:PORT",
+        "Bootstrap address of any Kafka cluster, instead of -c.",
+        callback=connection_options.address,
+    ),
+]
+"""With a saved name as -c, its value is the address of that cluster. A command has to declare it
+after `ClusterName`."""
+
+RegistryUrl = Annotated[
+    str | None, shared("--registry URL", "URL of any schema registry, instead of the cluster's.")
+]
+
+Decodes = Annotated[
+    bool,
+    shared("--decode/--no-decode", "Whether keys and values with a schema are shown as JSON."),
+]
+
+SaveAs = Annotated[
+    str | None,
+    shared("--save NAME", "Remember the address and how to sign in, so that -c NAME means them."),
+]
+
+SaveReadOnlyAs = Annotated[
+    str | None,
+    shared("--save-read-only NAME", "Like --save, but nothing can be changed through this name."),
+]
+
+IfExists = Annotated[bool, shared("--if-exists", "Do not fail for a name that does not exist.")]
+
+IfNotExists = Annotated[
+    bool, shared("--if-not-exists", "Do not fail if the name exists; then nothing is changed.")
+]
+
+DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]
+
+Throttle = Annotated[
+    str | None,
+    shared(
+        "--throttle BYTES",
+        "Limit copying to and from each broker to this much per second, such as 10M;"
+        " none removes the limit.",
+    ),
+]
+
+
+class Acks(enum.StrEnum):
+    ALL = "all"
+    LEADER = "1"
+    NONE = "0"
+
+    @property
+    def number(self) -> int:
+        """The value in Kafka's protocol."""
+        return -1 if self is Acks.ALL else int(self)
+
+
+AcksOption = Annotated[
+    Acks, shared("--acks", "Which replicas must store a record before it is acknowledged.")
+]
+
+
+class Format(enum.StrEnum):
+    TABLE = "table"
+    WIDE = "wide"
+    JSON = "json"
+
+
+OutputFormat = Annotated[Format, shared("-o, --output", "Output format.")]
+
+DEFAULT_CLUSTER = "dev"
+
+
+def cluster_option(cluster: str) -> str:
+    """Return " -c NAME" for the command in a hint, or "" for the default cluster."""
+    return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
+
+
+def broker_ids(texts: list[str] | None) -> list[int]:
+    """Broker ids from arguments such as "1", "broker-2" or "1,3", without duplicates.
+
+    Raises UsageError when one is not a number.
+    """
+    ids = []
+    for text in texts or []:
+        for part in text.split(","):
+            number = part.strip().removeprefix("broker-")
+            if not number.isdigit():
+                raise InvalidInput(
+                    f"{part!r} is not a broker id", "a broker id is a number", "kcluster status"
+                )
+            ids.append(int(number))
+    return list(dict.fromkeys(ids))
+
+
+def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
+    """Like `broker_ids`, but "coordinator" and "controller" are accepted, too.
+
+    `brokers` has the ids of the cluster's brokers. When no broker has the id 0, 0 means the
+    controller.
+    """
+    chosen = []
+    for text in texts or []:
+        if text in CONTROLLER_NAMES:
+            chosen.append(COORDINATOR)
+        else:
+            chosen += [process_of_id(id, brokers) for id in broker_ids([text])]
+    return list(dict.fromkeys(chosen))
+
+
+def wall_time_ago(text: str | None) -> int:
+    """Parse `--since 10m` into a wall time in ms; 0 without the option."""
+    return 0 if text is None else time.time_ns() // 1_000_000 - milliseconds(text)
+
+
+def parse_partition(text: str, example: str) -> TopicPartition:
+    """Parse "orders-0". The partition need not exist. Raises UsageError for any other form."""
+    topic, _, number = text.rpartition("-")
+    if not topic or not number.isdecimal():
+        raise InvalidInput(
+            f"{text!r} does not name a partition", "a partition is written as TOPIC-NUMBER", example
+        )
+    return TopicPartition(topic, int(number))
+
+
+def rack_names(text: str, example: str) -> list[str]:
+    """Parse "a,b,c"; "" gives no racks. Raises UsageError when a name is empty."""
+    names = [name.strip() for name in text.split(",")] if text else []
+    if not all(names):
+        raise InvalidInput(
+            f"{text!r} contains an empty rack name",
+            "rack names are separated by single commas",
+            example,
+        )
+    return names
+
+
+def settings(texts: list[str] | None, *, option: str = "-X") -> dict[str, str]:
+    """Parse `key=value` arguments. Raises UsageError when one has another form."""
+    pairs = {}
+    for text in texts or []:
+        key, equals, value = text.partition("=")
+        if not equals or not key:
+            raise InvalidInput(
+                f"{option} {text!r} is not key=value",
+                "it has no =, or no key before the =",
+                f"{option} {key or 'log.segment.bytes'}=VALUE",
+            )
+        pairs[key.strip()] = value.strip()
+    return pairs
+
+
+def new_topic(text: str) -> tuple[str, int, int]:
+    """Parse `--topic orders:6:3` into (name, partitions, replication factor).
+
+    A number that is left out is -1, which means the cluster's default.
+    """
+    name, *numbers = text.split(":")
+    with contextlib.suppress(ValueError):
+        counts = [whole(number) for number in numbers]
+        if name and len(counts) <= 2 and all(count > 0 for count in counts):
+            partitions, replicas = (*counts, -1, -1)[:2]
+            return name, partitions, replicas
+    raise InvalidInput(
+        f"--topic {text!r} is not NAME[:PARTITIONS[:REPLICAS]]",
+        "PARTITIONS and REPLICAS are numbers, at least 1",
+        "--topic orders:6:3",
+    )

@@ -1,0 +1,260 @@
+"""Printing for all commands: data goes to standard output, everything else to standard error.
+
+Clients and other Kafka clusters choose many of the names and texts that commands print. So each
+function here that prints a line shows control characters and line breaks in it as escapes. Only
+`document` and `raw` print several lines, and leave them unchanged for a pipe or a file.
+
+When the output is not a terminal, it has no colours and no line is cut off. Rich is imported only
+for what needs it, because its import takes longer than most commands do.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from kcluster.basics.command_hints import typed, without_password
+from kcluster.basics.model import printable
+from kcluster.basics.quantities import size_text
+from kcluster.errors import ApiError, KclusterError, UsageError
+
+if TYPE_CHECKING:
+    from rich.console import Console
+    from rich.text import Text
+
+    from kcluster.cli.framework.table import Table
+
+size = size_text
+
+WIDE = 10_000
+"""Columns for output that is not a terminal, so that no line is cut off."""
+
+_is_quiet = False
+
+
+def be_quiet() -> None:
+    """Print no progress and no hints from now on; errors are still printed."""
+    global _is_quiet  # noqa: PLW0603 - one switch for the whole program
+    _is_quiet = True
+
+
+def is_quiet() -> bool:
+    return _is_quiet
+
+
+def data(text: str) -> None:
+    """Print a line of the command's result at once."""
+    line(text)
+    sys.stdout.flush()
+
+
+def line(text: str) -> None:
+    """Print one of many lines of the command's result. It is buffered, not written at once."""
+    sys.stdout.write(printable(text) + "\n")
+
+
+def document(text: str) -> None:
+    """Print a result that has several lines, or that programs read, such as JSON or a script.
+
+    A terminal gets control characters other than line breaks and tabs as escapes of JSON, so that
+    a value in JSON stays the same."""
+    if sys.stdout.isatty() and not text.replace("\n", "").isprintable():
+        from json import dumps
+
+        text = "".join(c if c.isprintable() or c in "\n\t" else dumps(c)[1:-1] for c in text)
+    sys.stdout.write(text + "\n")
+    sys.stdout.flush()
+
+
+def raw(content: bytes) -> None:
+    """Write bytes of the command's result unchanged."""
+    # With PYTHONUNBUFFERED, a write that a signal interrupts takes only a part.
+    while content:
+        content = content[sys.stdout.buffer.write(content) :]
+    sys.stdout.buffer.flush()
+
+
+def json(value: object) -> None:
+    """Print a struct or plain values as JSON: indented on a terminal, otherwise in one line."""
+    import msgspec
+
+    encoded = msgspec.json.encode(value)
+    document((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
+
+
+def note(text: str) -> None:
+    """Print progress or a hint. `typed` adapts the commands in it to this user's command line."""
+    _note(printable(typed(text)))
+
+
+def _note(text: str) -> None:
+    if not _is_quiet:
+        sys.stderr.write(text + "\n")
+        sys.stderr.flush()
+
+
+def live(text: str) -> None:
+    """Print progress on a terminal, in place of the current line."""
+    if not _is_quiet:
+        import shutil
+
+        # The text is cut, because a line that wraps could not be replaced later.
+        width = shutil.get_terminal_size().columns - 1
+        sys.stderr.write(f"\r\x1b[K{printable(text)[:width]}")
+        sys.stderr.flush()
+
+
+def tick(text: str) -> None:
+    """Print that a step is complete."""
+    _note(f"{_mark('ok', sys.stderr)} {printable(typed(text))}")
+
+
+def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
+    """Print the result of one check.
+
+    `verdict` is ok, warning or wrong. `hint` says what to do about it, in a second line.
+    """
+    sys.stdout.write(f"{_mark(verdict, sys.stdout)} ")
+    data(f"{printable(subject):<13} {text}")
+    if hint:
+        data(f"  {'':<13} try: {typed(hint)}")
+
+
+_MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}
+
+
+def _mark(verdict: str, stream: Any) -> str:
+    mark, colour = _MARKS[verdict]
+    return f"\x1b[{colour}m{mark}\x1b[0m" if _has_colour(stream) else mark
+
+
+def error(problem: KclusterError) -> None:
+    """Print an error in up to three lines: what happened, why, and what to try. A reason that has
+    several lines is indented, so that none of them can pass for the hint."""
+    if isinstance(problem, UsageError):
+        why = problem.why.split("\n")
+        why = [f"  {each}" for each in why] if why[1:] else why
+        lines = [f"error: {problem.what}", *why, problem.hint and f"try: {problem.hint}"]
+    elif isinstance(problem, ApiError):
+        lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
+    else:
+        lines = [f"error: {problem}"]
+    for text in filter(None, lines):
+        sys.stderr.write(printable(without_password(typed(text))) + "\n")
+    sys.stderr.flush()
+
+
+def table(
+    columns: Sequence[str],
+    rows: Sequence[Sequence[Any]],
+    *,
+    numbers: Sequence[str] = (),
+    is_whole: bool = False,
+) -> None:
+    """Print rows under headings. None is shown as "-".
+
+    Columns in `numbers` are aligned to the right. With `is_whole`, no cell is cut off on a narrow
+    terminal.
+    """
+    made = make_table(columns, rows, numbers=numbers)
+    is_terminal = sys.stdout.isatty()
+    if _has_colour(sys.stdout) or not is_terminal:
+        import shutil
+
+        width = WIDE if is_whole or not is_terminal else shutil.get_terminal_size().columns
+        text = made.text(width, has_styles=is_terminal)
+        if text is not None:
+            sys.stdout.write(text)
+            sys.stdout.flush()
+            return
+    drawn_on = console()
+    if is_whole:
+        drawn_on.width = WIDE
+        drawn_on.soft_wrap = True
+    drawn_on.print(made)
+
+
+def make_table(
+    columns: Sequence[str], rows: Sequence[Sequence[Any]], *, numbers: Sequence[str] = ()
+) -> Table:
+    from kcluster.cli.framework.table import Table
+
+    cells = [[(_cell(cell), _STYLES.get(str(cell), "")) for cell in row] for row in rows]
+    return Table(columns, cells, numbers)
+
+
+def styled(text: str, style: str = "") -> Text:
+    """A line for a `console`."""
+    from rich.text import Text
+
+    return Text(printable(text), style=style)
+
+
+def console(*, is_error: bool = False) -> Console:
+    from rich.console import Console
+
+    stream = sys.stderr if is_error else sys.stdout
+    is_terminal = stream.isatty()
+    return Console(
+        file=stream,
+        width=None if is_terminal else WIDE,
+        no_color=not _has_colour(stream),
+        highlight=False,
+        soft_wrap=not is_terminal,
+    )
+
+
+def duration(ms: float) -> str:
+    """A duration as text: 12 ms, 3.4 s, 5 min, 2.0 h."""
+    if ms < 1000:
+        return f"{ms:.0f} ms"
+    if ms < 60_000:
+        return f"{ms / 1000:.1f} s"
+    if ms < 3_600_000:
+        return f"{ms / 60_000:.0f} min"
+    return f"{ms / 3_600_000:.1f} h"
+
+
+def moment(wall_ms: int | None) -> str | None:
+    """A wall time as text in the local time zone: 2026-01-31 12:00:00.123."""
+    import time
+
+    if wall_ms is None:
+        return None
+    try:
+        clock = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(wall_ms // 1000))
+    except (OverflowError, ValueError, OSError):  # the time comes from damaged bytes
+        return str(wall_ms)
+    return f"{clock}.{wall_ms % 1000:03d}"
+
+
+def confirms(question: str) -> bool:
+    """Ask a question on the terminal. Returns True for yes, and False without a terminal."""
+    if not sys.stdin.isatty():
+        return False
+    sys.stderr.write(f"{printable(question)} [y/N] ")
+    sys.stderr.flush()
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
+_STYLES = {
+    "running": "green", "up": "green", "ok": "green", "in-sync": "green", "leader": "bold green",
+    "paused": "yellow", "starting": "yellow", "degraded": "yellow", "behind": "yellow",
+    "fenced": "yellow", "killed": "red", "failed": "red", "unavailable": "red", "offline": "red",
+    "down": "red", "damaged": "red", "stopped": "dim", "gone": "red", "no answer": "red",
+}  # fmt: skip
+
+
+def _cell(value: Any) -> str:
+    if value is None:
+        return "-"
+    if isinstance(value, list | tuple):
+        return printable(",".join(str(item) for item in value)) or "-"
+    return printable(str(value))
+
+
+def _has_colour(stream: Any) -> bool:
+    is_plain = os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb"
+    return stream.isatty() and not is_plain

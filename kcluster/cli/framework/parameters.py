@@ -1,0 +1,316 @@
+"""How commands declare their options and arguments, and how the values are read.
+
+Typer makes a command from a function. Each parameter is declared as `--help` shows it:
+
+    count: int = option("-n, --count N", "Number of records.", 10, min=1)
+
+Its annotation says what it accepts. This module reads the values by the annotations, in place of
+Typer, because
+
+- numbers have units, such as 10M, and choices are accepted in any letter case;
+- config files are checked, and choices are completed, without running a command;
+- Typer 0.29 reads values with pydantic, whose import takes longer than most commands.
+
+Everything that kcluster relies on beyond Typer's documentation is here: commands and parameters
+have the methods and attributes of Click's. Typer used Click up to 0.25, and has a copy of it since.
+"""
+
+from __future__ import annotations
+
+import copy
+import enum
+import functools
+import inspect
+import typing
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from pathlib import Path
+from types import EllipsisType, UnionType
+from typing import Annotated, Any, Final, NamedTuple, TypeVar
+
+import typer
+
+from kcluster.cli.framework import numbers
+from kcluster.errors import UsageError
+
+ClickException: Any = next(
+    cls for cls in typer.BadParameter.__mro__ if cls.__name__ == "ClickException"
+)
+"""The class of errors in a command line, which has no public name in Typer."""
+
+TRUTHS: Final = {
+    "1": True, "true": True, "t": True, "yes": True, "y": True, "on": True,
+    "0": False, "false": False, "f": False, "no": False, "n": False, "off": False, "": False,
+}  # fmt: skip
+"""What an environment variable can say for an option that takes no value."""
+
+OPTION_NAMES: Final = {"--coordinator": ("--controller", "--coordinator")}
+"""An option that a command declares with one of these keys gets all names of that entry, also in
+config files and environment variables. The last name is the one that kcluster prints."""
+
+TYPED: Final = "COMMANDLINE"
+
+T = TypeVar("T")
+
+
+def option(usage: str, help: str, default: T | EllipsisType | None = None, **more: Any) -> T:
+    """Declare an option. `usage` has its names and its metavar, such as "-n, --count N". With the
+    default `...`, it is required. `more` has further arguments of `typer.Option`."""
+    words = usage.replace(", ", " ").split()
+    metavar = None if words[-1].startswith("-") else words.pop()
+    words = [name for word in words for name in OPTION_NAMES.get(word, (word,))]
+    return typing.cast(T, typer.Option(default, *words, metavar=metavar, help=help, **more))
+
+
+def flag(usage: str, help: str, **more: Any) -> bool:
+    """Declare an option that takes no value, and is false unless it is given."""
+    return option(usage, help, default=False, **more)
+
+
+def shared(usage: str, help: str, **more: Any) -> Any:
+    """Declare an option inside of `Annotated`, for several commands. Each gives it a default."""
+    return option(usage, help, default=..., **more)
+
+
+def argument(metavar: str, help: str, default: T | EllipsisType = ...) -> T:
+    """Declare an argument, which is required unless it has a default. With the metavar "", `--help`
+    shows the name of the parameter."""
+    return typing.cast(T, typer.Argument(default, metavar=metavar or None, help=help))
+
+
+class Declared(NamedTuple):
+    """What the declaration of a parameter says."""
+
+    kind: type[str | int | float | Path | enum.Enum] = bool
+    """The type of a value, or of each value in a list."""
+    low: float | None = None
+    high: float | None = None
+    help: str = ""
+
+
+class Reader:
+    """Reads the values of one parameter. It takes the place of the parameter's `process_value`,
+    which Click calls with each value, wherever that comes from."""
+
+    def __init__(self, param: Any, function: Callable[..., Any]) -> None:
+        self._param = param
+        self._function = function
+        self._inner = param.process_value
+
+    @property
+    def declared(self) -> Declared:
+        return _declarations(self._function)[self._param.name]
+
+    def __call__(self, context: Any, given: Any) -> Any:
+        param = self._param
+        value: Any
+        if param.multiple or param.nargs == -1:
+            value = tuple(self.read(each, context) for each in given or ())
+        else:
+            value = None if given is None else self.read(given, context)
+        if param.required and value in (None, ()):
+            return self._inner(context, None)  # raises Typer's error
+        return value if param.callback is None else param.callback(context, param, value)
+
+    def read(self, value: Any, context: Any = None) -> Any:
+        """Read one value, which is a text or a default. Raises typer.BadParameter."""
+        try:
+            return _read(value, self.declared, self._param.metavar)
+        except ValueError as problem:
+            message = f"{problem}."
+        except UsageError as problem:
+            message = f"{problem.what}; {problem.why}."
+        raise typer.BadParameter(message, context, self._param)
+
+
+def reader(param: Any) -> Reader:
+    """What reads the values of a command's parameter."""
+    found: Reader = param.process_value
+    return found
+
+
+def source_of(context: Any, name: str) -> str:
+    """Return Click's name for where the value of a parameter comes from: TYPED, "ENVIRONMENT",
+    "DEFAULT_MAP" for a config file, or "DEFAULT", also for a command without that parameter."""
+    return str(getattr(context.get_parameter_source(name), "name", "DEFAULT"))
+
+
+def choices(param: Any) -> list[str]:
+    """The texts that a parameter accepts; none if it also accepts others."""
+    kind = reader(param).declared.kind
+    return [str(member.value) for member in kind] if issubclass(kind, enum.Enum) else []
+
+
+Additions = Mapping[str, Callable[..., None]]
+"""Functions whose options several commands have: those with the parameter of this name, the command
+of this name, such as "topic delete", or all commands for the name "". The values of the options go
+to their callbacks alone."""
+
+
+def make(app: typer.Typer, additions: Additions) -> Any:
+    """Make the command, or the group of commands, of a Typer app."""
+    command = typer.main.get_command(app)
+    _prepare(command, [(name, each, _options(each)) for name, each in additions.items()])
+    return command
+
+
+def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """All commands below a group, each with its name, such as "topic delete"."""
+    if not hasattr(command, "commands"):
+        yield path, command
+    for name, below in getattr(command, "commands", {}).items():
+        yield from commands_in(below, f"{path} {name}".lstrip())
+
+
+def list_in_sections(group: Any, sections: Mapping[str, Sequence[str]]) -> None:
+    """Let the help of a group list its commands under these headings."""
+
+    def format_commands(_: Any, formatter: Any) -> None:
+        width = max(map(len, group.commands))
+        for heading, names in sections.items():
+            rows = [
+                (name.ljust(width), command.get_short_help_str(formatter.width - 6 - width))
+                for name in names
+                if (command := group.commands.get(name)) is not None and not command.hidden
+            ]
+            if rows:
+                with formatter.section(heading):
+                    formatter.write_dl(rows)
+
+    group.format_commands = format_commands
+
+
+def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]) -> None:
+    """Let `choose` name the options that keep their default although a file or variable sets them.
+
+    It is called once, before any value is read, with the context and the values of those options
+    whose source is the command line.
+    """
+    options = [param for param in command.params if param.param_type_name == "option"]
+    consumers = {param.name: param.consume_value for param in options}
+
+    def consume(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
+        key = "kcluster.overruled"
+        if key not in context.meta:
+            found = {name: each(context, parsed) for name, each in consumers.items()}
+            typed = {name: value for name, (value, source) in found.items() if source.name == TYPED}
+            context.meta[key] = choose(context, typed)
+        value, source = consumers[param.name](context, parsed)
+        if param.name in context.meta[key]:
+            return param.default, type(source).DEFAULT
+        return value, source
+
+    for param in options:
+        param.consume_value = functools.partial(consume, param)
+
+
+def precede(command: Any, step: Callable[[Any], None]) -> None:
+    """Call `step` with the context when all values are read, before the command runs."""
+    run = command.invoke
+
+    def invoke(context: Any) -> Any:
+        step(context)
+        return run(context)
+
+    command.invoke = invoke
+
+
+def _options(function: Callable[..., None]) -> list[Any]:
+    app = typer.Typer(add_completion=False)
+    app.command()(function)
+    found: list[Any] = typer.main.get_command(app).params
+    return found
+
+
+def _prepare(
+    command: Any, additions: list[tuple[str, Callable[..., None], list[Any]]], path: str = ""
+) -> None:
+    command.get_help_option = functools.partial(_help_option, command.get_help_option)
+    if hasattr(command, "commands"):
+        for name, below in command.commands.items():
+            _prepare(below, additions, f"{path} {name}".lstrip())
+        return
+    function = inspect.unwrap(command.callback)
+    for param in command.params:
+        param.process_value = Reader(param, function)
+        _show(param)
+    names = {"", path, *(param.name for param in command.params)}
+    for name, declaring, options in additions:
+        for param in map(copy.copy, options if name in names else ()):
+            param.expose_value = False
+            param.process_value = Reader(param, declaring)
+            command.params.append(param)
+
+
+def _help_option(make_option: Callable[[Any], Any], context: Any) -> Any:
+    """The option --help, which Typer adds to a command when it is first asked for."""
+    param = make_option(context)
+    param.process_value = lambda context, given: param.callback(context, param, given is True)
+    return param
+
+
+def _show(param: Any) -> None:
+    """Show a parameter in the same way with all releases of Typer."""
+    if param.param_type_name == "option":
+        if param.metavar is None and (known := choices(param)):
+            param.metavar = f"<{'|'.join(known)}>"
+        return
+    name = usage = param.metavar or param.name
+    if not usage.startswith("["):
+        usage = f"{{{usage}}}" if param.required else f"[{usage}]"
+    if param.metavar is None:
+        known = choices(param)
+        ending = (f":<{'|'.join(known)}>" if known else "") + "..." * (param.nargs != 1)
+        name, usage = name + ending, usage + ending
+
+    def help_record(_: Any) -> tuple[str, str]:
+        about = reader(param).declared.help  # with Click 8.5, `param.help` is empty
+        return name, f"{about}  [required]" if param.required else about
+
+    param.get_help_record = help_record
+    param.get_usage_pieces = lambda _: [usage]
+    param.get_error_hint = lambda _=None: f"'{param.metavar or param.name}'"
+
+
+@functools.cache
+def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
+    """What a command's function declares for each of its parameters."""
+    found = {}
+    kinds = typing.get_type_hints(function, include_extras=True)
+    for name, param in inspect.signature(function).parameters.items():
+        kind, info = kinds[name], param.default
+        if typing.get_origin(kind) is Annotated:
+            kind, info, *_ = typing.get_args(kind)
+        if isinstance(kind, UnionType):  # `int | None`
+            kind, _ = typing.get_args(kind)
+        if typing.get_origin(kind) is list:
+            (kind,) = typing.get_args(kind)
+        bounds = getattr(info, "min", None), getattr(info, "max", None)
+        found[name] = Declared(kind, *bounds, getattr(info, "help", None) or "")
+    return found
+
+
+def _read(value: Any, declared: Declared, metavar: str | None) -> Any:
+    """The value in its declared type. Raises ValueError or UsageError when it is not valid."""
+    kind = declared.kind
+    if issubclass(kind, enum.Enum):
+        text = str(getattr(value, "value", value))
+        for member in kind:
+            if str(member.value).casefold() == text.casefold():
+                return member
+        known = ", ".join(repr(str(member.value)) for member in kind)
+        raise ValueError(f"{text!r} is not one of {known}")
+    if kind is bool and isinstance(value, str):
+        truth = TRUTHS.get(value.strip().lower())
+        if truth is None:
+            raise ValueError(f"{value!r} is neither true nor false")
+        return truth
+    if kind not in (int, float):
+        return kind(value)
+    if isinstance(value, str):
+        value = numbers.read(value, metavar, is_whole=kind is int)
+    number = kind(value)
+    low, high = declared.low, declared.high
+    if (low is not None and number < low) or (high is not None and number > high):
+        span = f"x>={low}" if high is None else f"x<={high}" if low is None else f"{low}<=x<={high}"
+        raise ValueError(f"{number} is not in the range {span}")
+    return number

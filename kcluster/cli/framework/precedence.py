@@ -1,0 +1,217 @@
+"""Decides which cluster a command uses when several places name one.
+
+`defaults` has the order of the places. Click applies it to each option alone, but -c, --bootstrap
+and --client-config are three options for one choice. The rules here apply it to them together:
+
+1. The first place that names a cluster wins, with whichever option it does so.
+2. The user, the password and the registry in a later place were written for the cluster that the
+   command would use without the earlier places. They count only for that cluster.
+3. Where the later places name no cluster, or only one of this machine, these values count for any
+   address. They do not replace what belongs to a name: the registry of a cluster, and everything
+   that was saved.
+"""
+
+from __future__ import annotations
+
+import enum
+import os
+from collections import ChainMap
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from kcluster.basics import command_hints
+from kcluster.cli.framework import connection_options, defaults, output
+from kcluster.cli.framework.parameters import TYPED, source_of
+from kcluster.errors import InvalidInput, UsageError
+
+
+class Place(enum.IntEnum):
+    """Where the value of an option comes from. The greater place wins."""
+
+    USER_FILE = 1
+    PROJECT_FILE = 2
+    VARIABLE = 3
+    COMMAND_LINE = 4
+
+
+class Given(NamedTuple):
+    value: Any
+    place: Place
+    origin: str = ""
+    """The option with its file or variable, for the user."""
+
+
+Options = ChainMap[str, Given]
+"""The options of each place, by the names of their parameters. The first place comes first."""
+
+
+class Choice(NamedTuple):
+    """The parameters that together choose one cluster or one registry."""
+
+    names: tuple[str, ...]
+    """Each has a name or an address. Within one place, the first of them counts."""
+    file: str
+    """The parameter with a properties file, which may have an address, too."""
+    dependents: tuple[str, ...]
+    """Their values are right only for the cluster for which they were written."""
+
+
+SECURITY: Final = ("tls", "ca", "user", "password_file")
+SAVING: Final = ("save", "save_read_only")
+REGISTRY: Final = Choice(
+    ("registry",), "", ("registry_ca", "registry_user", "registry_password_file")
+)
+BROKERS: Final = Choice(
+    ("bootstrap", "cluster"),
+    "client_config",
+    (*SECURITY, *SAVING, "allow_changes", *REGISTRY.names, *REGISTRY.dependents),
+)
+SIDES: Final = (
+    Choice(("source",), "from_config", ("from_registry",)),
+    Choice(("target",), "to_config", ("to_registry",)),
+)
+"""The two clusters of `copy`."""
+
+REPLACES: Final = {"client_config": SECURITY, "save": SAVING, "save_read_only": SAVING}
+"""Options that replace these others of a later place, because they cannot be used together."""
+
+FOR_ALL_CLUSTERS: Final = {"down": "all", "forget": "missing"}
+"""For a command, the flag with which it ignores -c."""
+
+_NOTES: Final = "kcluster.unused"
+"""Key in Click's `Context.meta` for the values that `explain` lists."""
+
+
+def overruled(command: str, context: Any, typed: Mapping[str, Any]) -> set[str]:
+    """The parameters of `command` whose values from files and variables must not be used.
+
+    `typed` has the options of the command line. Raises UsageError when its -c could mean either
+    side of `copy`.
+    """
+    connection_options.forget_files()
+    has_bootstrap = any(param.name == "bootstrap" for param in context.command.params)
+    if not (has_bootstrap or command in ("copy", *FOR_ALL_CLUSTERS)):
+        return set()
+    given = _options(command, context, typed)
+    if command == "copy":
+        unused = _of_copy(given)
+    elif command in FOR_ALL_CLUSTERS:
+        unused = _later(given, "cluster", (FOR_ALL_CLUSTERS[command],))
+    else:
+        unused = _of_choice(given, BROKERS) | _of_choice(given, REGISTRY)
+        for name, others in REPLACES.items():
+            unused |= set() if name in unused else _later(given, name, others)
+    # Users expect that one name or address replaces another, so only the rest is listed.
+    listed = unused - {"cluster", "bootstrap", "source", "target"}
+    context.meta[_NOTES] = [each.origin for name, each in given.items() if name in listed]
+    return unused
+
+
+def explain(context: Any) -> None:
+    """Before a command runs: let its hints name the cluster as Click has read it, and print which
+    values of files and variables it does not use."""
+    target: tuple[str, ...] = ()
+    for option, name in (("-c", "cluster"), ("-b", "bootstrap")):
+        if source_of(context, name) == TYPED:
+            target = option, context.params[name]
+    command_hints.remember_target(target, has_file=source_of(context, "client_config") != "DEFAULT")
+    if unused := context.meta.get(_NOTES):
+        output.note(f"these settings do not apply to this command line: {', '.join(unused)}")
+
+
+def _options(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
+    options = defaults.options_by_key(context.command)
+    places = [
+        {name: Given(value, Place.COMMAND_LINE) for name, value in typed.items()},
+        {
+            param.name: Given(value, Place.VARIABLE, param.envvar)
+            for param in options.values()
+            if (value := os.environ.get(param.envvar or ""))
+        },
+    ]
+    names = {key: option.name for key, option in options.items()}
+    for file in reversed(defaults.files() if context.default_map else []):
+        place = Place.USER_FILE if file == defaults.user_file() else Place.PROJECT_FILE
+        values = defaults.in_file(file, command)
+        places.append(
+            {names[k]: Given(values[k], place, f"{k} in {file}") for k in values if k in names}
+        )
+    return ChainMap(*places)
+
+
+def _later(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
+    """The options among `others` that come from a later place than the option `name`."""
+    first = given.get(name)
+    return {each for each in others if first and each in given and given[each].place < first.place}
+
+
+def _of_choice(given: Options, choice: Choice) -> set[str]:
+    """The parameters of `choice` that the three rules of this module leave unused."""
+    own = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
+    if len({each.place for each in own.values()}) < 2:
+        return set()
+    named = [each for place in given.maps for each in _named(place, choice)]
+    # A properties file that another one overrides chooses no cluster.
+    visible = ({n: each for n, each in place.items() if each is given[n]} for place in given.maps)
+    chosen = next((each for place in visible for each in _named(place, choice)), None)
+    if chosen is None:
+        return set()
+
+    def applies(name: str, place: Place) -> bool:
+        from kcluster.supervisor_client.find import is_saved
+
+        intended = next((each.value for each in named if each.place <= place), None)
+        is_local = intended is not None and ":" not in intended and not is_saved(intended)
+        if intended is not None and not (is_local and ":" in chosen.value):
+            return not set(intended.split(",")).isdisjoint(chosen.value.split(","))
+        if ":" in chosen.value:
+            return True
+        return "registry" not in name and not is_saved(chosen.value)
+
+    return {
+        name
+        for name, each in own.items()
+        if each.place < chosen.place and (name in choice.names or not applies(name, each.place))
+    }
+
+
+def _named(given: Mapping[str, Given], choice: Choice) -> Iterator[Given]:
+    """The names and addresses in one place, in the order in which they count. The address
+    in a properties file replaces a -c, unless that is typed."""
+    names = [name for name in choice.names if name in given]
+    is_weak = "cluster" in names and given["cluster"].place is not Place.COMMAND_LINE
+    yield from (given[name] for name in names if name != "cluster" or not is_weak)
+    if (file := given.get(choice.file)) is not None:
+        try:
+            address = connection_options.address_in(file.value)
+        except UsageError:
+            address = file.value  # the command reports the error if it uses this file
+        if address:
+            yield file._replace(value=address)
+    if is_weak:
+        yield given["cluster"]
+
+
+def _of_copy(given: Options) -> set[str]:
+    """In `copy`, -c stands for the side that no other option names. When both are named, it takes
+    the place of the one that comes from a later place."""
+    unused = {name for side in SIDES for name in _of_choice(given, side)}
+    if (cluster := given.get("cluster")) is None:
+        return unused
+    places = {
+        side: [given[n].place for n in (*side.names, side.file) if n in given and n not in unused]
+        for side in SIDES
+    }
+    free = [side for side in SIDES if not places[side]]
+    later = free or [side for side in SIDES if max(places[side]) < cluster.place]
+    if len(later) == 1:
+        [side] = later
+        unused |= _of_choice(given, side._replace(names=(*side.names, "cluster")))
+        unused |= _later(given, "cluster", (side.file,))
+    elif later and not free and cluster.place is Place.COMMAND_LINE:
+        raise InvalidInput(
+            f"-c {cluster.value} could be the source or the target",
+            "config files or variables name both of them",
+            f"--from {cluster.value}, or --to {cluster.value}",
+        )
+    return unused - {"cluster"}

@@ -1,0 +1,423 @@
+"""Suggestions for command lines that are not valid.
+
+A suggestion is found among the names that other tools use (`elsewhere.py`), and among names with a
+similar spelling:
+
+    kcluster kill 2            ->  kcluster kill-broker 2
+    kcluster topic lst         ->  kcluster topic ls
+    kcluster status --wach     ->  kcluster status --watch
+    kcluster down other        ->  kcluster down -c other
+
+Each suggestion can be run as it is printed. A command that deletes data is suggested only when the
+user's words ask for exactly that. If it was found by its spelling, if options have to be left out,
+or if nothing was named, its help is suggested.
+"""
+
+from __future__ import annotations
+
+import difflib
+import itertools
+import re
+import shlex
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, quoted
+from kcluster.cli.framework import loader
+from kcluster.cli.framework.foreign_commands import (
+    CONFIRMING,
+    DELETE,
+    DELETING,
+    DELETING_OPTIONS,
+    EXAMPLES,
+    NEEDED,
+    OPTIONS,
+    POSITIONS,
+    PREFIXES,
+    SCRIPTS,
+    VERBS,
+    WORDS,
+)
+from kcluster.cli.framework.options import process_ids
+from kcluster.cli.framework.parameters import ClickException
+from kcluster.errors import InvalidInput, UsageError
+
+SIMILARITY_MIN = 0.7
+"""Names with at least this `difflib` ratio count as misspellings of each other."""
+
+WORDS_MAX = 2
+"""Number of words in the longest entry of WORDS."""
+
+BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove-broker"}
+"""For commands about a cluster, the command that a user means with a broker id, as in `stop 2`."""
+
+Words = list[str]
+
+
+class Candidate(NamedTuple):
+    """A command line that the user may have meant."""
+
+    name: Words
+    """The command, or a group."""
+    rest: Words
+    """The arguments before the first option."""
+    tail: Words
+    """The options, with all that follows them."""
+
+
+class CommandMatch(NamedTuple):
+    """The command or group that the first words of a command line name."""
+
+    command: Any
+    name: Words
+    rest: Words
+    """The words after its name."""
+
+    @property
+    def is_group(self) -> bool:
+        return hasattr(self.command, "commands")
+
+
+class Commands(NamedTuple):
+    """All commands of kcluster. They are only imported when a command line is not valid."""
+
+    root: Any
+    """The click group of all commands."""
+
+    def find(self, words: Words) -> CommandMatch:
+        found = CommandMatch(self.root, [], words)
+        while found.is_group and found.rest and found.rest[0] in found.command.commands:
+            word, *rest = found.rest
+            found = CommandMatch(found.command.commands[word], [*found.name, word], rest)
+        return found
+
+    def accepts(self, words: Words) -> bool:
+        """Whether a command line is valid, and does more than print help."""
+        command, name, rest = found = self.find(words)
+        if found.is_group or not {"-h", "--help"}.isdisjoint(rest):
+            return False
+        try:
+            given = command.make_context(command.name, rest).params
+            process_ids(given.get("ids") or given.get("id", "").split(), ())
+        except (ClickException, UsageError):
+            return False
+        needed = NEEDED.get(" ".join(name))
+        return needed is None or any(given[name] for name in needed)
+
+    def suggested(self, candidates: Sequence[Candidate]) -> Words:
+        """The first command line that is valid, if need be with other names of its options or with
+        an example. Without one, the help of the first command."""
+        for name, rest, tail in candidates:
+            own = renamed(tail, self.find(name).command)
+            example = EXAMPLES.get(" ".join(name), "").split()
+            for options in (tail, own, [*own, *example]):
+                is_named = rest or options or " ".join(name) not in DELETING
+                if is_named and self.accepts([*name, *rest, *options]):
+                    return [*name, *rest, *options]
+        name, rest, tail = candidates[0]
+        is_help = not {"-h", "--help"}.isdisjoint(tail)
+        if " ".join(name) not in DELETING and not is_help and self.accepts([*name, *rest]):
+            return [*name, *rest]
+        return [*self.find(name).name, "--help"]
+
+
+def unknown_command(arguments: Sequence[str]) -> UsageError:
+    """The error for a command line that names no command, with a suggestion."""
+    known = Commands(loader.commands())
+    leading, rest = _leading_options(arguments)
+    end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
+    typed = rest[:end]
+    if typed and typed[0].lower() in DELETE and _are_clusters(typed[1:]):
+        why = "topic delete, group delete and purge each delete another kind of thing"
+        return _refusal(f"there is no command {typed[0]!r}", why, ["--help"])
+    candidates = list(_candidates(typed, [*rest[end:], *leading], known))
+    line = known.suggested(candidates) if candidates else ["--help"]
+    found = known.find(typed)
+    if leading and not (found.rest and found.is_group):
+        what = f"option {leading[0]} stands before the command"
+        return _refusal(what, "options of a command follow its name", line)
+    if found.name:
+        why = f"there are {', '.join(found.command.commands)}"
+    elif candidates:
+        why = f"it is called {' '.join(known.find(line).name)!r} here"
+    else:
+        why = "kcluster --help lists all commands"
+    return _refusal(f"there is no command {' '.join([*found.name, *found.rest[:1]])!r}", why, line)
+
+
+def _refusal(what: str, why: str, line: Sequence[str]) -> UsageError:
+    return InvalidInput(what, why, _joined(line))
+
+
+def _joined(line: Sequence[str]) -> str:
+    return " ".join(["kcluster", *map(quoted, line)])
+
+
+def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
+    """Split a command line into the options before the command, and the rest."""
+    rest = list(arguments)
+    leading: Words = []
+    while rest and rest[0].startswith("-"):
+        leading.append(rest.pop(0))
+        if "=" not in leading[-1] and leading[-1] not in ("-q", "--quiet") and len(rest) > 1:
+            leading.append(rest.pop(0))
+    return leading, rest
+
+
+def _candidates(typed: Words, tail: Words, known: Commands) -> Iterator[Candidate]:
+    """What the user may have meant, the most probable first. `typed` has the words before the first
+    option, `tail` the others."""
+    if typed[:1] == ["help"]:
+        yield Candidate(typed[1:], [], ["--help"])
+        return
+    typed = _reordered(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
+    script = _script(typed, tail)
+    if script is not None:
+        yield script
+        return
+    command, group, below = found = known.find(typed)
+    if group and not (below and found.is_group):
+        yield Candidate(group, below, tail)
+        return
+    if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
+        # With several words, one may be the kind of thing, as in `delete offsets billing`.
+        name = ["remove-broker"] if _are_brokers(typed[1:]) else ["topic", "delete"]
+        yield Candidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
+        return
+    for count in range(min(WORDS_MAX, len(typed)), 0, -1):
+        target = WORDS.get(" ".join(typed[:count]).lower())
+        if target is None:
+            continue
+        rest = typed[count:]
+        if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
+            yield from _candidates([*target.split()[:-1], *rest], tail, known)
+            return
+        if _are_brokers(rest):
+            target = BROKER_COMMANDS.get(target, target)
+        yield Candidate(target.split(), rest, tail)
+        if count == 1 and target not in DELETING:  # `describe orders`
+            for kind in ("topic", "group"):
+                yield Candidate([kind, _own_verb(typed[0], known.root.commands[kind])], rest, tail)
+        return
+    word = _own_verb(below[0].lower(), command) if below else ""
+    if similar := _similar(word, command.commands):
+        # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
+        is_unsafe = similar != word and " ".join([*group, similar]) in DELETING
+        yield Candidate([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
+    elif group:
+        yield Candidate([*group, "describe"], below, tail)
+
+
+def _reordered(typed: Words) -> Words:
+    """The words with a verb and its noun in the order of kcluster: `topic create` for
+    `create topic` and `create-topic`, and `kill-broker` for `kill broker` and `broker kill`."""
+    match typed:
+        case ["broker", verb, *rest] | [verb, "broker", *rest] if f"{verb}-broker" in COMMANDS:
+            return [f"{verb}-broker", *rest]
+    match [*typed[0].split("-"), *typed[1:]] if typed else []:
+        case [verb, noun, *rest] if any(verb in verbs for verbs in VERBS):
+            if (group := noun.removesuffix("s")) in GROUPS:
+                return [group, verb, *rest]
+    return typed
+
+
+def _own_verb(word: str, group: Any) -> str:
+    """The command of a group that has the same meaning as `word`; without one, the word itself."""
+    same = next((verbs for verbs in VERBS if word in verbs), set())
+    return next((name for name in group.commands if name in same), word)
+
+
+def _are_clusters(words: Words) -> bool:
+    """Whether each word is the name of a cluster. The result is True without any word."""
+    from kcluster.supervisor_client.find import list_recorded
+
+    return {*words} <= {name for name, _ in list_recorded()}
+
+
+def _are_brokers(words: Words) -> bool:
+    return bool(words) and all(re.fullmatch(r"(broker-)?\d+(,\d+)*", word) for word in words)
+
+
+def _similar(word: str, names: Collection[str]) -> str | None:
+    """Return the name that is `word` or has a similar spelling, or None."""
+    if word in names:
+        return word
+    first, _, _ = word.partition("-")
+    near = [name for name in names if name.startswith(word) or name == first]
+    near = near or difflib.get_close_matches(word, names, 1, SIMILARITY_MIN)
+    return near[0] if near and len(word) > 2 else None
+
+
+def _script(typed: Words, tail: Words) -> Candidate | None:
+    """The equivalent of a command line for one of Kafka's scripts, such as `kafka-topics.sh`."""
+    if not typed:
+        return None
+    name = typed[0].rpartition("/")[2].removesuffix(".sh").removesuffix(".bat")
+    is_script = name in SCRIPTS
+    actions = SCRIPTS.get(name if is_script else f"kafka-{name}", {})
+    if not actions or not (is_script or actions.keys() >= set(typed[1:])):
+        return None
+    action = next((word for word in [*typed[1:], *tail] if word in actions), "")
+    target = actions[action].split()
+    if target == ["group", "reset"] and "share" in name:
+        tail = [*tail, "--share"]
+    if target == ["group", "reset"] and "--execute" not in tail:
+        tail = [*tail, "--dry-run"]  # Kafka's script changes nothing without --execute
+    if target == ["acl", "rm"]:
+        tail = ["--help"]  # with the same options, it removes more ACLs than Kafka's script
+    return _with_arguments(target, [word for word in tail if word not in actions])
+
+
+def _positions(name: Words) -> tuple[str, ...]:
+    """The options of other tools whose value is an argument of this command."""
+    return POSITIONS.get(name[0], ()) if name and name[-1] != "ls" else ()
+
+
+def _with_arguments(name: Words, tail: Words) -> Candidate:
+    """The command line in which the values of options such as `--topic` have become arguments."""
+    positions = _positions(name)
+    rest: Words = []
+    others: Words = []
+    words = iter(tail)
+    for word in words:
+        flag, equals, value = word.partition("=")
+        if flag in positions:
+            rest += [value] if equals else itertools.islice(words, 1)
+        else:
+            others.append(word)
+    return Candidate(name, rest, others)
+
+
+def extra_argument(arguments: Sequence[str]) -> UsageError | None:
+    """The error for an argument that may be the name of a cluster, or the id of a broker, as in
+    `down other` and `down 2`. None when it is neither."""
+    known = Commands(loader.commands())
+    command, name, rest = known.find(list(arguments))
+    if any(param.param_type_name == "argument" for param in command.params):
+        return None
+    what = f"{' '.join(name)} takes no argument"
+    other = BROKER_COMMANDS.get(name[0])
+    if other is not None and _are_brokers(rest[:1]):
+        line = known.suggested([Candidate([other], rest[:1], rest[1:])])
+        return _refusal(what, f"the command for a broker is called {other!r}", line)
+    if {"-c", "--cluster"}.isdisjoint(rest):
+        for at, word in enumerate(rest):
+            line = [*name, *rest[:at], "-c", *rest[at:]]
+            if word[:1].isalpha() and known.accepts(line):
+                return _refusal(what, "the name of a cluster follows -c", line)
+    return None
+
+
+# --- options ----------------------------------------------------------------------------------
+
+
+def unknown_option(option: str, arguments: Sequence[str], context: Any) -> UsageError | None:
+    """The error for an option that the command does not have; None when no other is similar."""
+    command = context.command
+    refuse = partial(_refusal, f"there is no option {option!r}")
+    if option in CONNECTION_OPTIONS:
+        why = "this command uses connections of the cluster's owner, who needs no login"
+        return refuse(why, _without_authentication(arguments, command))
+    known = Commands(loader.commands())
+    _, name, rest = known.find(list(arguments))
+    if option in _positions(name):
+        line = known.suggested([_with_arguments(name, rest)])
+        return refuse("the name is an argument here", line)
+    if option in CONFIRMING and any(param.name == "confirm" for param in command.params):
+        why = "--confirm with the name answers the question here"
+        return refuse(why, _confirmed(name, rest, context))
+    own_name = _own_name(option, command)
+    if own_name is None:
+        return None
+    line = renamed(list(arguments), command)
+    if not known.accepts(line):
+        _, names, options = _with_arguments(name, rest)
+        line = [*name, *names, *renamed(options, command)]
+    if not known.accepts(line):
+        line = [*name, "--help"]
+    called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
+    return refuse(called, line)
+
+
+def _confirmed(name: Words, rest: Words, context: Any) -> Words:
+    """The command line with `--confirm NAME` in place of an option such as --yes."""
+    rest = [word for word in rest if word not in CONFIRMING]
+    try:
+        given = context.command.make_context(name[-1], list(rest), context.parent).params
+    except (ClickException, UsageError):
+        return [*name, "--help"]
+    if given["confirm"] is not None:
+        return [*name, *rest]
+    return [*name, "--confirm", given.get("name", given["cluster"]), *rest]
+
+
+def _without_authentication(words: Sequence[str], command: Any) -> Words:
+    """Leave out the options for authentication that the command does not have, with their
+    values."""
+    left_out = {*CONNECTION_OPTIONS} - {flag for param in command.params for flag in param.opts}
+    with_value = left_out - {"--tls"}
+    return [
+        word
+        for before, word in zip(["", *words], words, strict=False)
+        if word.partition("=")[0] not in left_out and before not in with_value
+    ]
+
+
+def renamed(words: Words, command: Any) -> Words:
+    """Replace options that the command does not have by its own names for them."""
+    flags = {flag for param in command.params for flag in param.opts}
+    line: Words = []
+    for word in words:
+        name, equals, value = word.partition("=")
+        own_name = _own_name(name, command) if name[:1] == "-" and name not in flags else None
+        if own_name is None:
+            line.append(word)
+        else:
+            line += [*own_name.split(), *([value] if equals and own_name else [])]
+    return line
+
+
+def _own_name(option: str, command: Any) -> str | None:
+    """The command's own name for an option that it does not have.
+
+    "" means that the option can be left out, None that no option is similar.
+    """
+    flags = [flag for param in command.params for flag in param.opts]
+    other = OPTIONS.get(option)
+    if other is not None and (not other or other.split()[0] in flags):
+        return other
+    long = [flag for flag in flags if flag.startswith("--") and flag not in DELETING_OPTIONS]
+    near = difflib.get_close_matches(option, long, 1, SIMILARITY_MIN)
+    return near[0] if near and option.startswith("--") else None
+
+
+def setting_as_cluster(arguments: Sequence[str], value: str) -> UsageError:
+    """The error for `-c retention.ms=1000`, because -c sets a config in rpk."""
+    line = ["-X" if arguments[at + 1 : at + 2] == [value] else word
+            for at, word in enumerate(arguments)]  # fmt: skip
+    return _refusal(f"{value!r} is not the name of a cluster", "configs are set with -X", line)
+
+
+def completed(hint: str, what: str, arguments: Sequence[str]) -> str:
+    """Complete a hint that has only a value or an option to a whole command line.
+
+    For `load --duration soon` and the hint `5s`, the result is `kcluster load --duration 5s`.
+    `what` is the text of the error. It contains the value that was typed, which the hint replaces.
+    """
+    words = [] if "kcluster" in hint.split() else shlex.split(hint)
+    flag = words[:-1]
+    if len(words) != 1 + (hint[:1] == "-"):
+        return hint
+    line: Words = []
+    for word in arguments:
+        line += word.split("=", 1) if word[:2] == "--" else [word]
+    places = [at for at, word in enumerate(line) if repr(word) in what]
+    places = places or [at for at in range(1, len(line)) if line[at - 1 : at] == flag]
+    if places:
+        line[places[0]] = words[-1]
+    elif flag:
+        line += words
+    else:
+        return hint
+    return _joined(line)

@@ -1,0 +1,111 @@
+"""`kcluster consume --share`: read topics as a member of a share group."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import typer
+
+from kcluster.basics.command_hints import quoted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.kafka import admin_of
+from kcluster.cli.records.reading import MEMBER_POLL_MS, WAIT_FOR_TOPIC, Reading, signals
+from kcluster.client.driver import Transport
+from kcluster.client.share_consumer import ShareConsumer
+from kcluster.client_core.places import Place
+from kcluster.client_core.share_consumer import ShareSettings
+from kcluster.client_core.share_records import Acknowledged
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
+
+OFFSET_RESET: Final = "share.auto.offset.reset"
+
+WAIT_MS: Final = 200
+"""How long a fetch waits for records. The command cannot end before the response."""
+
+EXCLUDED: Final = {
+    "-g": "a group is either a consumer group or a share group",
+    "-p": "the group decides which partitions this member reads",
+    "--grep": "the records that do not match would be acknowledged, and no member would get them",
+    "-e": "a queue has no end, because released records come again; -n ends after N records",
+    "--isolation-level": "all members use the setting share.isolation.level of their group",
+}
+"""The options that cannot be used with --share, and why."""
+
+
+def check(group: str, start: str | None, given: Mapping[str, object], command: str) -> None:
+    """Raise UsageError for options that make no sense in a share group. `given` has the values of
+    the options in `EXCLUDED`, or None. `command` begins the hints."""
+    hint = f"{command} --share {quoted(group or 'GROUP')}"
+    if not group:
+        raise InvalidInput("--share needs the name of a group", "the name is empty", hint)
+    for name, why in EXCLUDED.items():
+        if given[name] is not None:
+            raise InvalidInput(f"--share and {name} exclude each other", why, hint)
+    if start not in (None, "start", "end"):
+        raise InvalidInput(
+            f"--share and --from {start} exclude each other",
+            "a new share group begins at start or end; `kcluster group reset` moves it",
+            f"{hint} --from start",
+        )  # fmt: skip
+
+
+def prepare(
+    reading: Reading, group: str, cluster: str, bootstrap: str | None, *, has_start: bool
+) -> None:
+    """Print which topics are missing. With --from, set where the group begins if it is new."""
+    with admin_of(cluster, bootstrap) as admin:
+        reading.check_topics(lambda: [each.name for each in admin.topics(internal=True)])
+        if not has_start:
+            return
+        kinds = [each.type for each in admin.groups() if each.group == group]
+        if not kinds:
+            begin = "earliest" if reading.position.place is Place.START else "latest"
+            admin.alter_configs(group, {OFFSET_RESET: begin}, kind="group")
+        elif kinds[0].lower() == "share":
+            output.note(f"group {group} exists and goes on where it was: --from has no effect")
+
+
+def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
+    """Print records, and then acknowledge them as `ack` says. The records that were not printed are
+    released at the end, also after Ctrl-C. A second Ctrl-C ends the command at once."""
+
+    def note_failure(result: Acknowledged) -> None:
+        if result.error is not None:
+            first, last = result.first_offset, result.last_offset
+            offsets = f"offset {first}" if first == last else f"offsets {first} to {last}"
+            output.note(f"{offsets} may be delivered again: {result.error}")
+
+    # Each record that is acquired and not printed uses up one of its deliveries.
+    settings = ShareSettings(is_strict=reading.is_limited, max_wait_ms=WAIT_MS)
+    consumer = ShareConsumer(
+        transport, reading.topics, settings, group=group, acknowledgement="explicit",
+        on_acknowledged=note_failure, timeouts=WAIT_FOR_TOPIC,
+    )  # fmt: skip
+    acknowledge = getattr(consumer, ack)
+    named = f"{quoted(group)}{reading.at}"
+    with signals() as received, consumer:
+        while not received and not reading.has_all:
+            try:
+                taken = consumer.poll(*reading.allowance(MEMBER_POLL_MS))
+            except ApiError as problem:
+                if problem.code is ErrorCode.CORRUPT_MESSAGE:
+                    output.note(str(problem))
+                    continue
+                if problem is consumer._core.problem:
+                    hint = f"kcluster group ls{reading.at}"
+                    raise UsageError(str(problem), problem.code.name, hint) from None
+                raise
+            reading.show(taken)
+            for record in taken:
+                acknowledge(record)
+            if reading.is_idle and consumer.assignment:
+                reading.note_idle("")
+                if reading.position.place is Place.END:
+                    output.note(
+                        "a share group begins at the end, unless its first member has --from start;"
+                        f" without members, this moves it: kcluster group reset {named} --to start"
+                    )
+    if received:
+        reading.report()
+        raise typer.Exit(128 + received[0])

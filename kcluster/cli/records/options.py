@@ -1,0 +1,79 @@
+"""Shared by `produce` and `consume`: their connection, and their errors for error codes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from kcluster.basics.model import similar_names as near
+from kcluster.cli.framework import connection_options
+from kcluster.cli.reports import waiting
+from kcluster.client.driver import Transport
+from kcluster.client.positions import position
+from kcluster.core.metadata.topic_names import topic_name_problem
+from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
+
+__all__ = ["near", "position"]
+
+
+@contextlib.contextmanager
+def reach(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
+    """A connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
+    with waiting.shown():
+        transport = connection_options.target(cluster, bootstrap).reach()
+        try:
+            yield transport
+        finally:
+            transport.close()
+
+
+def refusal(
+    code: ErrorCode, message: str, topic: str, at: str, *, lacks_topic: bool = False, size: int = 0
+) -> UsageError:
+    """Return the error to show for an error code. `at` is the result of `kafka.where`.
+
+    UNKNOWN_TOPIC_OR_PARTITION is about the whole topic with `lacks_topic`, or without a message.
+    `size` is the size of a batch with the refused record, if that is known."""
+    match code:
+        case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if message and not lacks_topic:
+            return NotFound(message, code.name, f"kcluster topic describe {topic}{at}")
+        case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.LEADER_NOT_AVAILABLE:
+            return NotFound(
+                f"there is no topic {topic}", code.name, f"kcluster topic create {topic}{at}"
+            )
+        case ErrorCode.INVALID_TOPIC_EXCEPTION if topic_name_problem(topic) is None:
+            return UsageError(
+                f"topic {topic} cannot be used",
+                "it is internal, or its name is too similar to that of another topic",
+                f"kcluster topic create {topic}{at}, which says what is wrong",
+            )
+        case ErrorCode.INVALID_TOPIC_EXCEPTION:
+            return InvalidInput(
+                f"{topic!r} is not a valid topic name",
+                "a name has up to 249 letters, digits, '.', '_' and '-'",
+            )
+        case ErrorCode.MESSAGE_TOO_LARGE | ErrorCode.RECORD_LIST_TOO_LARGE:
+            return UsageError(
+                f"a record is larger than topic {topic} allows",
+                code.name,
+                f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{at}",
+            )
+        case (
+            ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode.GROUP_AUTHORIZATION_FAILED
+            | ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        ):
+            return UsageError(
+                message.replace(code.name, "access is denied"),
+                f"{code.name}: no ACL allows this to the user, or one denies it",
+                f"kcluster acl ls{at}",
+            )
+        case ErrorCode.OFFSET_OUT_OF_RANGE:
+            return UsageError(message, code.name, f"kcluster consume {topic} --from start{at}")
+        case ErrorCode.NOT_ENOUGH_REPLICAS | ErrorCode.REQUEST_TIMED_OUT:
+            return UsageError(
+                f"the request to topic {topic} timed out",
+                f"{code.name}: {message}",
+                f"kcluster status{at}",
+            )
+    return UsageError(message, code.name, f"kcluster status{at}")

@@ -1,0 +1,213 @@
+"""What `kcluster consume` reads, at which rate it prints the records, and when it ends."""
+
+from __future__ import annotations
+
+import enum
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+
+from kcluster.basics import command_hints
+from kcluster.basics.model import counted, similar_names
+from kcluster.cli.framework import output
+from kcluster.cli.framework.kafka import note_deleted
+from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.reports import waiting
+from kcluster.cli.reports.search_progress import Grep
+from kcluster.client.consumer import Consumer
+from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client_core.places import ConsumerRecord
+from kcluster.errors import ApiError, ErrorCode, NotFound
+
+WAIT_FOR_TOPIC = Timeouts(topic_ms=1 << 50)
+"""Waits without limit for a topic that does not exist yet."""
+
+NEW_TOPIC_DELAY_S = 0.1
+"""How long after its creation a topic may still be unknown to some brokers."""
+
+IDLE_S = 2.0
+"""After this time without records, the command prints that it waits for new ones."""
+
+CATCH_UP_S = 0.1
+"""With --rate, records that were late by up to this time are made up for. After a longer wait for
+new records, the next ones are not printed all at once."""
+
+ALONE_POLL_MS = 500
+MEMBER_POLL_MS = 100
+"""How long a poll may take. A member of a group notices Ctrl-C only between two polls."""
+
+
+class Isolation(enum.StrEnum):
+    READ_COMMITTED = "read_committed"
+    READ_UNCOMMITTED = "read_uncommitted"
+
+
+class Reading:
+    """What the command reads, and how many records it has printed."""
+
+    def __init__(
+        self,
+        topics: list[str],
+        position: From,
+        at: str,
+        write: Callable[[Sequence[ConsumerRecord]], None],
+        limit: int | None,
+        rate: float | None,
+        *,
+        exits_at_end: bool,
+        isolation: Isolation,
+        grep: Grep | None = None,
+    ) -> None:
+        """`at`: the result of `kafka.where`, for hints. `limit`: most records to print. `rate`:
+        most records per second."""
+        self.topics = topics
+        self.position = position
+        self.isolation = isolation
+        self.grep = grep
+        self.at = at
+        self._write = write
+        self._limit = limit
+        self._exits_at_end = exits_at_end
+        self._rate = rate
+        self._due = time.monotonic()
+        """When the next record may be printed, with `rate`."""
+        self._count = 0
+        self._missing: set[str] = set()
+        """Topics that did not exist when the command began."""
+        self._idle_at: float | None = time.monotonic() + IDLE_S
+        """When to print that the command waits for records. None when that has been printed, or a
+        record was read without --grep."""
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the number of records or their rate has a limit."""
+        return self._limit is not None or self._rate is not None
+
+    @property
+    def has_all(self) -> bool:
+        return self._count == self._limit
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it is time to print that the command waits for records."""
+        return self._idle_at is not None and time.monotonic() >= self._idle_at
+
+    def is_over(self, consumer: Consumer) -> bool:
+        return self.has_all or (self._exits_at_end and consumer.is_at_end)
+
+    def allowance(self, timeout_ms: int) -> tuple[int, int | None]:
+        """The timeout and the limit of the next poll. The limit is 0 until the rate allows another
+        record, because a member still has to take part in rebalances."""
+        left = None if self._limit is None else self._limit - self._count
+        if self._rate is None:
+            return timeout_ms, left
+        now = time.monotonic()
+        self._due = max(self._due, now - CATCH_UP_S)
+        if self._due > now:
+            return min(timeout_ms, int((self._due - now) * 1000) + 1), 0
+        allowed = int((now - self._due) * self._rate) + 1
+        return timeout_ms, allowed if left is None else min(left, allowed)
+
+    def show(self, taken: Sequence[ConsumerRecord]) -> None:
+        """Print these records, and count them."""
+        if taken:
+            if self._rate is not None:
+                self._due += len(taken) / self._rate
+            self._write(taken)
+            self._count += len(taken)
+            if self.grep is None:
+                self._idle_at = None
+
+    def note_idle(self, also: str) -> None:
+        self._idle_at = None
+        output.note(f"waiting for new records{also}")
+
+    def poll(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
+        """Print the records that arrive within this time, and return them."""
+        timeout_ms, left = self.allowance(timeout_ms)
+        if left == 0:
+            return consumer.poll(timeout_ms, limit=0)
+        taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self._exits_at_end)
+        deleted = consumer.take_deleted()
+        if self.grep is not None and (deleted or (taken and sys.stdout.isatty())):
+            self.grep.erase()
+        note_deleted(deleted)
+        self.show(taken)
+        if self.grep is not None:
+            self.grep.count(len(taken), sum(deleted.values()))
+        if not taken and self.is_idle:
+            self._print_idle(consumer)
+        return taken
+
+    def _print_idle(self, consumer: Consumer) -> None:
+        if consumer.is_at_end and consumer.assignment and not self._exits_at_end:
+            if self.grep is not None:
+                self.grep.report()
+            begins_at_end = self.position.place is Place.END
+            also = "; use --from start to read existing ones" if begins_at_end else ""
+            if self.grep is not None and not begins_at_end:
+                also = "; use -e to exit at the end"
+            self.note_idle(also)
+            if self.isolation is Isolation.READ_COMMITTED:
+                command = f"kcluster transaction ls{self.at}"
+                output.note(f"records of open transactions follow after their commit: {command}")
+
+    def report(self) -> None:
+        """Print the number of records when Ctrl-C ends the command. A search reports itself."""
+        if self.grep is None:
+            output.note("")
+            output.note(f"{counted(self._count, 'record')} read")
+
+    def check_topics(self, listed: Callable[[], list[str]]) -> None:
+        """Print which topics do not exist yet, with similar names. With --exit that is a
+        UsageError, because the command would wait for them without end."""
+        try:
+            known = listed()
+        except ApiError as error:
+            if error.code is ErrorCode.REQUEST_TIMED_OUT and not self._exits_at_end:
+                return  # no broker answers; the consumer waits for them
+            raise
+        if not set(self.topics) <= set(known):
+            time.sleep(NEW_TOPIC_DELAY_S)
+            known = listed()
+        self._missing = set(self.topics) - set(known)
+        for topic in self.topics:
+            if topic not in self._missing:
+                continue
+            near = similar_names(topic, known)
+            if not self._exits_at_end:
+                similar = f" (did you mean {' or '.join(near)}?)" if near else ""
+                waiting.say(f"topic {topic} does not exist", f"{similar}; waiting for it")
+                continue
+            hint = "topic ls" if command_hints.is_saved() else f"topic create {topic}"
+            if near:
+                hint = f"consume {near[0]} --from start -e"
+            raise NotFound(
+                f"there is no topic {topic}",
+                f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION",
+                f"kcluster {hint}{self.at}",
+            )
+
+    def has_topics(self, consumer: Consumer) -> bool:
+        """Whether at least one of the topics exists."""
+        if self._missing:
+            self._missing -= set(consumer.topics())
+        return len(self._missing) < len(set(self.topics))
+
+
+@contextmanager
+def signals() -> Iterator[list[int]]:
+    """A list that receives the number of the first SIGINT or SIGTERM, so that the command can
+    finish its work. A second signal raises KeyboardInterrupt."""
+    received: list[int] = []
+
+    def note(number: int, _: object) -> None:
+        if received:
+            raise KeyboardInterrupt
+        received.append(number)
+
+    with handling((signal.SIGINT, signal.SIGTERM), note):
+        yield received

@@ -1,0 +1,296 @@
+"""Sends the records of `kcluster produce`, counts those that are written, and reports them."""
+
+from __future__ import annotations
+
+import enum
+import os
+import select
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+
+import typer
+
+from kcluster.basics.command_hints import naming
+from kcluster.basics.model import counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.records import options
+from kcluster.client.interrupts import uninterrupted
+from kcluster.client.producer import Producer
+from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
+from kcluster.observe.files.jsonl import Input
+from kcluster.wire.records import Header
+
+CHUNK_BYTES = 1 << 18
+
+INPUT_CHECK_MS = 10
+"""How often the input is checked for new data while records are in flight."""
+
+FAILURE_CHECK_S = 0.1
+"""While there is no input, the sender checks this often whether its producer has failed."""
+
+RESULT_CHECK_RECORDS = 200
+"""How often the results of sent records are checked for errors, in records."""
+
+LARGE_BYTES = 32 << 10
+"""For records with a value of at least this size, the line number is kept, because a broker may
+refuse them as too large."""
+
+OVERHEAD_BYTES = 1000
+"""Generous size of a batch with one record, without its key and value."""
+
+GIVE_UP_S = 2.0
+"""How long to wait after Ctrl-C for acknowledgements of records in flight."""
+
+LATE_S = 5.0
+"""How much later than its last deadline a record may be reported as failed."""
+
+
+class TransactionOutcome(enum.Enum):
+    COMMITTED = "committed"
+    ABORTED = "aborted"
+    UNKNOWN = "unknown"
+    """The commit was begun, and its response has not arrived."""
+
+
+class _RecordRefused(Exception):
+    """A record of a transaction was refused. The end of the transaction raises the reason."""
+
+
+class Sender:
+    """Sends records at the requested rate, and counts those that are acknowledged.
+
+    The methods that count are `uninterrupted`, so that the report after Ctrl-C is exact."""
+
+    def __init__(
+        self,
+        producer: Producer,
+        settings: ProducerSettings,
+        topic: str,
+        at: str,
+        rate: float | None,
+    ) -> None:
+        """`settings`: those of the producer. `at`: the result of `kafka.where`, for hints."""
+        self._producer = producer
+        self._settings = settings
+        self._topic = topic
+        self._at = at
+        self._pause_s = 1 / rate if rate else 0.0
+        self._due = time.monotonic()
+        self._sent = 0
+        self._acknowledged = 0
+        self._last: Delivered | None = None
+        self._failed: Input | None = None
+        """The first record that was refused, if it was large or named its partition."""
+        self._has_partition = False
+        """Whether a refused record had a partition, so that its topic is not what is missing."""
+        self._has_warned_of_seconds = False
+        self._commits = False
+        """The records are in a transaction, and it will be committed."""
+        self._outcome = TransactionOutcome.ABORTED
+        """What has become of the transaction, if the settings have a transactional id."""
+
+    def handling_signals(self) -> AbstractContextManager[None]:
+        """In the block, SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers
+        would otherwise wait for it."""
+        numbers = [] if self._settings.transactional_id is None else [signal.SIGTERM, signal.SIGHUP]
+        return handling(numbers, signal.default_int_handler)
+
+    @contextmanager
+    def in_transaction(self, *, aborts: bool) -> Iterator[None]:
+        """Send the records of the block in one transaction. It is committed at the end of the
+        block, or aborted with `aborts` and after an exception."""
+        self._commits = not aborts
+        with self._producer.transaction() as transaction:
+            with suppress(_RecordRefused):
+                yield
+                # Aborted records are written, too: only readers with `read_committed` skip them.
+                self._flush()
+            if aborts:
+                transaction.abort()
+                return
+            self._outcome = TransactionOutcome.UNKNOWN
+        self._outcome = TransactionOutcome.COMMITTED
+
+    def read(self) -> bytes:
+        """The next chunk of the standard input; b"" at its end. Records are sent while waiting."""
+        if sys.stdin is None:
+            return b""
+        descriptor = sys.stdin.fileno()
+        while not select.select([descriptor], [], [], 0)[0]:
+            if self._producer.is_idle:
+                self._producer._raise_failure()
+                select.select([descriptor], [], [], FAILURE_CHECK_S)
+            else:
+                self._poll(INPUT_CHECK_MS)
+        return os.read(descriptor, CHUNK_BYTES)
+
+    @uninterrupted
+    def _poll(self, timeout_ms: int) -> None:
+        self._check(self._producer.poll(timeout_ms))
+
+    @uninterrupted
+    def send(
+        self, record: Input, key: bytes | None, headers: list[Header], partition: int | None
+    ) -> None:
+        self._producer._raise_failure()
+        timestamp_ms = record.timestamp_ms
+        if (
+            timestamp_ms is not None
+            and not self._has_warned_of_seconds
+            and may_be_seconds(timestamp_ms)
+        ):
+            self._has_warned_of_seconds = True
+            output.note(
+                f"line {record.number}: timestamp {timestamp_ms} is in 1970; timestamps are in"
+                " milliseconds, and this one may be in seconds"
+            )
+        keeps_line = record.partition is not None or len(record.value or b"") >= LARGE_BYTES
+        self._producer.send(
+            self._topic,
+            record.value,
+            record.key if key is None else key,
+            [*headers, *record.headers] if record.headers else headers,
+            partition=partition if record.partition is None else record.partition,
+            timestamp_ms=record.timestamp_ms,
+            on_delivery=self._remember_if_refused(record) if keeps_line else None,
+        )
+        self._sent += 1
+        if self._pause_s:
+            self._due += self._pause_s
+            while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
+                self._poll(left_ms)
+        elif self._sent % RESULT_CHECK_RECORDS == 0:
+            self._check(self._producer.take())
+
+    def finish(self) -> None:
+        """Wait until all records are acknowledged, and print how many there were."""
+        try:
+            self._flush()
+        except KeyboardInterrupt:
+            output.note("")
+            self.give_up()
+            return
+        except (UsageError, ApiError) as problem:
+            self.fail(problem)
+        self._report()
+
+    def give_up(self) -> None:
+        """End after Ctrl-C. Records in flight may still be acknowledged for GIVE_UP_S."""
+        self._wait_for_in_flight()
+        self._report()
+        if self._acknowledged < self._sent or self._settings.transactional_id is not None:
+            raise typer.Exit(128 + 2)
+
+    def fail(self, problem: UsageError | ApiError) -> None:
+        """Raise the error, with the number of records that were written before it."""
+        self._wait_for_in_flight()
+        failed, size = self._failed, 0
+        if failed is not None:
+            size = len(failed.value or b"") + len(failed.key or b"") + OVERHEAD_BYTES
+        if problem.__class__ is ApiError:
+            refused = problem.code, str(problem), self._topic, self._at
+            problem = options.refusal(*refused, lacks_topic=not self._has_partition, size=size)
+        if isinstance(problem, ApiError):
+            raise self._transaction_failed(problem) from None
+        why = f"{problem.why}; {self._so_far()}" if problem.why else self._so_far()
+        raise problem.reworded(why=f"line {failed.number}: {why}" if failed else why) from None
+
+    def _transaction_failed(self, problem: ApiError) -> UsageError:
+        """The error for a transaction that could not begin or was not committed. The message of
+        `problem` says what has become of it."""
+        if problem.code is ErrorCode.INVALID_TRANSACTION_TIMEOUT:
+            return InvalidInput(
+                "the cluster allows no transaction with this timeout",
+                "it is longer than the setting transaction.max.timeout.ms of the brokers",
+                "--transaction-timeout 1m",
+            )  # fmt: skip
+        hint = naming("transaction describe", self._settings.transactional_id or "", self._at)
+        return UsageError(str(problem), problem.code.name, hint)
+
+    @uninterrupted
+    def _flush(self) -> None:
+        """Wait until all records are acknowledged. Raises ApiError if one is refused, and
+        UsageError if the brokers do not respond in time."""
+        timeout_ms = self._settings.delivery_timeout_ms + self._settings.request_ms
+        is_done = self._producer.flush(timeout_ms / 1000 + LATE_S)
+        self._check(self._producer.take())
+        self._producer._raise_failure()
+        if not is_done:
+            raise UsageError(
+                "not all records were acknowledged",
+                "the brokers did not answer in time",
+                f"kcluster topic describe {self._topic}{self._at}",
+            )
+
+    def _wait_for_in_flight(self) -> None:
+        self._producer.flush(GIVE_UP_S)
+        self._count(self._producer.take())
+
+    def _check(self, events: list[Delivered | Failed]) -> None:
+        """Count acknowledged records. A refused one raises ApiError, which ends the command."""
+        if refused := self._count(events):
+            raise _RecordRefused if self._commits else ApiError(refused.code, refused.message)
+
+    def _count(self, events: list[Delivered | Failed]) -> Failed | None:
+        """Count acknowledged records, and return the first batch that was refused."""
+        refused = None
+        for event in events:
+            if isinstance(event, Delivered):
+                self._acknowledged += event.count
+                self._last = event
+            else:
+                self._has_partition |= event.partition >= 0
+                refused = refused or event
+        return refused
+
+    def _remember_if_refused(self, record: Input) -> Callable[[Delivery], None]:
+        def on_delivery(delivery: Delivery) -> None:
+            if delivery.error is not None and self._failed is None:
+                self._failed = record
+
+        return on_delivery
+
+    def _so_far(self) -> str:
+        """How many records of this command were acknowledged, as a phrase."""
+        if self._settings.transactional_id is not None:
+            return f"transaction {self._settings.transactional_id} was aborted"
+        if self._acknowledged < self._sent:
+            return f"{self._acknowledged:,} of {counted(self._sent, 'record')} were acknowledged"
+        verb = "was" if self._acknowledged == 1 else "were"
+        return f"{counted(self._acknowledged, 'record')} before it {verb} written"
+
+    def _report(self) -> None:
+        if self._settings.transactional_id is not None:
+            self._report_transaction(self._settings.transactional_id)
+            return
+        if self._acknowledged == 1 and self._last is not None and self._last.base_offset >= 0:
+            output.tick(f"written to {self._last.tp} at offset {self._last.base_offset}")
+            return
+        written = f"{counted(self._acknowledged, 'record')} written to {self._topic}"
+        if missing := self._sent - self._acknowledged:
+            output.note(f"{written}; {missing:,} not acknowledged")
+        else:
+            output.tick(written)
+
+    def _report_transaction(self, name: str) -> None:
+        written = counted(self._acknowledged, "record")
+        match self._outcome:
+            case TransactionOutcome.COMMITTED:
+                output.tick(f"transaction {name} committed: {written} written to {self._topic}")
+            case TransactionOutcome.ABORTED:
+                output.note(f"transaction {name} aborted: read_committed skips its {written}")
+            case TransactionOutcome.UNKNOWN:
+                output.note(
+                    f"it is not known whether transaction {name} was committed; see: kcluster"
+                    f" transaction describe {name}{self._at}"
+                )
+
+
+def may_be_seconds(timestamp: int) -> bool:
+    """Whether a timestamp is in 1970 if it counts ms, but from 2001 to 2286 if it counts s."""
+    return 10**9 <= timestamp < 10**10

@@ -1,0 +1,130 @@
+"""Carries out lessons as plain text, for terminals without a screen and for screen readers."""
+
+from __future__ import annotations
+
+import queue
+import sys
+import threading
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from kcluster.cli.framework import output
+from kcluster.tools.learn import progress
+from kcluster.tools.learn.course import Course, Noticed
+from kcluster.tools.learn.lesson import CheckedLesson
+from kcluster.tools.learn.session import Session
+from kcluster.tui.widgets.lines import clean
+
+LINES_SHOWN: Final = 10
+"""At most so many lines of a step's commands are printed, the last ones."""
+
+
+class Left(Exception):
+    """The user has ended the course."""
+
+
+class Talk:
+    """Prints the texts of lessons, and reads what the user types."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._typed: queue.SimpleQueue[str | None] = queue.SimpleQueue()
+        """Lines of the standard input; None at its end."""
+        threading.Thread(target=self._read, name="input", daemon=True).start()
+
+    def _read(self) -> None:
+        for line in sys.stdin or ():
+            self._typed.put(line.strip().lower())
+        self._typed.put(None)
+
+    def ask(self, question: str) -> str:
+        """What the user answers. Raises Left for `q` and at the end of the input."""
+        for line in question.split("\n"):
+            output.note(line)
+        while (answer := self._answer()) is None:
+            self._session.look()
+        return answer
+
+    def _answer(self) -> str | None:
+        """None when nothing was typed."""
+        if self._typed.empty():
+            return None
+        answer = self._typed.get()
+        if answer in (None, "q"):
+            raise Left
+        return answer
+
+    def lesson(self, name: str) -> None:
+        session = self._session
+        session.begin(name)
+        lesson, course = session.lesson, session.course
+        guess, end = lesson.lesson.guess, lesson.lesson.end
+        number = course.lessons.index(lesson.read) + 1
+        output.document(f"\nLesson {number}: {lesson.lesson.title}\n\n{lesson.lesson.see}")
+        output.document(guess.question)
+        for place, choice in enumerate(guess.choices, 1):
+            output.data(f"  {place}  {choice}")
+        answer = self.ask("Type the number of your guess.")
+        course.guess(_number(answer, len(guess.choices)), time.monotonic_ns())
+        while lesson.step is not None:
+            self._step()
+        output.document(f"\n{lesson.verdict()}\n\n{course.fill_in(end.why)}")
+        if skipped := lesson.skipped():
+            output.note(skipped)
+        output.document(f"\nNot true: {end.untrue}\n\n{end.question}")
+        self.ask("Enter shows the answer.")
+        output.document(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
+        course.forward(time.monotonic_ns())
+
+    def _step(self) -> None:
+        session = self._session
+        lesson, course = session.lesson, session.course
+        output.document(f"\nStep {lesson.place} of {lesson.end - 1}: {course.task()}")
+        for command in course.commands():
+            output.data(f"  {session.commands.shown(command)}")
+        output.note("x runs the command, s skips the step, q ends the course.")
+        session.printed.clear()
+        while (noticed := session.look()) is None:
+            answer = self._answer()
+            if answer == "s":
+                course.forward(time.monotonic_ns())
+                return
+            if answer == "x" and (why := course.start(session.commands.run, time.monotonic_ns())):
+                output.note(why)
+        self._show(noticed)
+
+    def _show(self, noticed: Noticed) -> None:
+        printed = self._session.printed
+        for step in sorted({step for step, _ in printed}):
+            output.data(f"  Output of the commands of step {step}:")
+            for line in [line for of, line in printed if of == step][-LINES_SHOWN:]:
+                output.data(f"    {clean(line)}")
+        output.document(noticed.text)
+
+
+def _number(answer: str, count: int) -> int:
+    """The number from 1 to `count` that the user has typed, or 0."""
+    return next((number for number in range(1, count + 1) if answer == str(number)), 0)
+
+
+def carry_out(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
+    """One lesson after the other, until the user leaves."""
+    file = progress.path_of()
+    course = Course(lessons, progress.load(file))
+    with Session(cluster, course) as session:
+        talk = Talk(session)
+        number = 0
+        try:
+            while True:
+                try:
+                    talk.lesson(lessons[number - 1].name if number else course.next_lesson())
+                finally:
+                    if problem := progress.save(course.progress, file):
+                        output.note(problem)
+                answer = talk.ask(
+                    "\nEnter begins the next lesson, a number that lesson, and q ends the course."
+                )
+                number = _number(answer, len(lessons))
+        except Left:
+            return

@@ -1,0 +1,68 @@
+"""Shows the progress of log recovery while a command waits for brokers to start."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from kcluster.cli.framework import output
+
+if TYPE_CHECKING:
+    from kcluster.supervisor_client.control import ControlClient
+    from kcluster.wire.control import Working
+
+REPEATED_S = 5.0
+"""Time between two lines when the output is not a terminal, where a line cannot be replaced."""
+
+
+class RecoveryLine:
+    """The recovery progress of all starting brokers.
+
+    On a terminal it is one line that is updated; otherwise a new line every few seconds.
+    """
+
+    def __init__(self) -> None:
+        self._brokers: dict[int, str] = {}
+        self._is_live = sys.stderr.isatty()
+        self._is_shown = False
+        self._printed_s = -REPEATED_S
+
+    def show(self, broker: int, done_bytes: int, total_bytes: int) -> None:
+        done, total = output.size(done_bytes), output.size(total_bytes)
+        self._brokers[broker] = f"broker {broker} is recovering its logs: {done} of {total}"
+        now = time.monotonic()
+        if self._is_live:
+            output.live("; ".join(self._brokers.values()))
+            self._is_shown = True
+        elif now - self._printed_s >= REPEATED_S:
+            output.note("; ".join(self._brokers.values()))
+            self._printed_s = now
+
+    def end(self, broker: int | None = None) -> None:
+        """Remove a broker that has started from the line; None means that the command is done.
+
+        The line is cleared, so that other output can follow.
+        """
+        self._brokers.pop(-1 if broker is None else broker, None)
+        if self._is_shown:
+            output.live("")
+            self._is_shown = False
+
+
+@contextmanager
+def recoveries_shown(control: ControlClient) -> Iterator[RecoveryLine]:
+    """Within the context, show the recovery progress that the supervisor reports."""
+    line = RecoveryLine()
+
+    def show(working: Working) -> None:
+        for recovery in working.recoveries:
+            line.show(recovery.id, recovery.done_bytes, recovery.total_bytes)
+
+    control.on_working = show
+    try:
+        yield line
+    finally:
+        line.end()

@@ -1,0 +1,130 @@
+"""Says on standard error how far `kcluster consume --grep` has looked.
+
+It counts offsets, because the end of a log says nothing else. They are more than the records where
+compaction has left gaps, or markers have ended transactions.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.cli.framework import output
+from kcluster.client.consumer import Consumer
+from kcluster.client_core.places import Progress
+from kcluster.errors import UsageError
+
+if TYPE_CHECKING:
+    from kcluster.registry.values import SearchDecoder
+
+LIVE_S = 0.25
+LOGGED_S = 5.0
+"""How often the progress is printed on a terminal, and elsewhere."""
+
+NAMED_MAX = 8
+"""A search that ends early names the positions of at most this number of partitions."""
+
+
+class Grep:
+    """A search of the command, and its progress."""
+
+    _consumer: Consumer
+
+    def __init__(self, text: str, decoder: SearchDecoder | None, *, ignores_case: bool) -> None:
+        self._decoder = decoder
+        self._has_noted = False
+        """Whether it was printed that a key or value was not decoded."""
+        self._text = text
+        self._ignores_case = ignores_case
+        self._matches = 0
+        self._deleted = 0
+        """How many offsets were deleted before the search reached them."""
+        self._progress: dict[TopicPartition, Progress] = {}
+        """How far the matches are printed. Ctrl-C may come when the consumer is further."""
+        self._is_terminal = sys.stderr.isatty()
+        self._every_s = LIVE_S if self._is_terminal else LOGGED_S
+        self._due = time.monotonic() + self._every_s
+        self._has_line = False
+        """Whether the last line of the terminal shows the progress."""
+
+    @contextmanager
+    def searching(self, consumer: Consumer) -> Iterator[None]:
+        """Let the consumer search. However that ends, print how far it has come."""
+        self._consumer = consumer
+        consumer.search(self._text, ignores_case=self._ignores_case, decode=self._decoder)
+        try:
+            yield
+        except BrokenPipeError:
+            self.erase()
+            raise
+        except BaseException:
+            # The terminal has echoed Ctrl-C in the last line.
+            self._has_line = self._is_terminal
+            if self._progress:
+                self.report()
+            raise
+        self.report()
+
+    def count(self, matches: int, deleted: int) -> None:
+        """Add the result of a poll once it is printed, and print the progress when that is due."""
+        self._matches += matches
+        self._deleted += deleted
+        self._progress = self._consumer.progress()
+        if self._decoder is not None and self._decoder.problem and not self._has_noted:
+            self._has_noted = True
+            self.erase()
+            why = self._decoder.problem
+            output.note(f"some keys or values are searched only as they are stored: {why}")
+        if (now := time.monotonic()) < self._due:
+            return
+        self._due = now + self._every_s
+        if self._consumer.is_at_end or not self._progress:
+            self.erase()
+        elif self._is_terminal:
+            output.live(self._summary())
+            self._has_line = True
+        else:
+            output.note(self._summary())
+
+    def check_complete(self) -> None:
+        """Raise UsageError if matches may be missing because a schema was unavailable."""
+        if self._decoder is not None and self._decoder.is_incomplete:
+            raise UsageError(
+                "the search may have missed records, because it could not decode all of them",
+                self._decoder.problem,
+                "the same command again, or with --no-decode to search only the stored bytes",
+            )
+
+    def erase(self) -> None:
+        """Remove the progress from the terminal, so that other text can take its line."""
+        if self._has_line:
+            output.live("")
+            self._has_line = False
+
+    def report(self) -> None:
+        """Print how much was searched, and where the rest begins."""
+        self.erase()
+        output.note(self._summary())
+        progress, rest = self._progress, []
+        for tp in self._consumer.assignment:
+            if tp not in progress:
+                rest.append(f"all of {tp}")
+            elif progress[tp].next_offset < progress[tp].end_offset:
+                rest.append(f"{tp} from offset {progress[tp].next_offset}")
+        if len(rest) > NAMED_MAX:
+            rest[NAMED_MAX:] = [f"and {counted(len(rest) - NAMED_MAX, 'other partition')}"]
+        if rest:
+            output.note(f"not searched: {', '.join(rest)}")
+
+    def _summary(self) -> str:
+        progress = self._progress.values()
+        done = sum(each.next_offset - each.begin_offset for each in progress) - self._deleted
+        total = sum(each.end_offset - each.begin_offset for each in progress) - self._deleted
+        searched = f"{done:,} of {total:,} offsets ({100 * done // max(1, total)}%)"
+        if done == total:
+            searched = counted(done, "offset")
+        return f"searched {searched}: {counted(self._matches, 'match')}"

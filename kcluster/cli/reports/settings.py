@@ -1,0 +1,119 @@
+"""Prints the settings of a topic or a group, and corrects those that a broker has refused."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from kcluster.basics.command_hints import quoted
+from kcluster.cli.framework import numbers, output
+from kcluster.cli.framework.options import Format
+from kcluster.client.admin import Admin
+from kcluster.client_core.results import Config
+from kcluster.errors import ApiError, ErrorCode, UsageError
+
+if TYPE_CHECKING:
+    from kcluster.config.definition import Definition
+
+SOURCES = {"start": "start (-X)"}
+"""Texts for sources of a setting's value that are not clear by themselves."""
+
+SIMILARITY_MIN = 0.8
+"""A name or a value with at least this `difflib` ratio counts as a misspelling."""
+
+TIME_UNITS = {"seconds": "s", "minutes": "m", "hours": "h", "days": "d"}
+"""Last words of names such as `log.retention.hours`, and their units in a duration."""
+
+
+def print_configs(kind: str, name: str, configs: Iterable[Config], output_format: Format) -> None:
+    """`kind` is topic or group."""
+    rows = [
+        {
+            "name": each.name,
+            "value": each.value,
+            "source": SOURCES.get(each.source, each.source),
+            "documentation": each.documentation,
+        }
+        for each in configs
+    ]
+    if output_format is Format.JSON:
+        output.json({"schema": 1, kind: name, "configs": rows})
+        return
+    # The settings of the topic or group itself come first, because users mostly look for them.
+    rows.sort(key=lambda row: row["source"] != kind)
+    shown = ["name", "value", "source"]
+    columns = ["CONFIG", "VALUE", "FROM"]
+    if output_format is Format.WIDE:
+        shown.append("documentation")
+        columns.append("DESCRIPTION")
+    output.table(columns, [[row[key] for key in shown] for row in rows])
+
+
+def alter_configs(
+    admin: Admin, kind: str, name: str, pairs: Mapping[str, str], removed: Sequence[str]
+) -> None:
+    """Change the settings of a topic or a group. Brokers accept the removal of any name, so this
+    raises ApiError for one that neither kcluster nor the cluster knows, and changes nothing."""
+    if unknown := {key for key in removed if key not in _definitions(kind)}:
+        unknown -= {config.name for config in admin.configs(name, kind)}
+    if unknown:
+        raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown {kind} config name: {min(unknown)}")
+    admin.alter_configs(name, pairs, removed, kind)
+
+
+def as_options(pairs: Mapping[str, str]) -> str:
+    """The -X options for a hint, each after a space."""
+    return "".join(f" -X {quoted(f'{key}={value}')}" for key, value in pairs.items())
+
+
+def corrected(kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError) -> str:
+    """The options for a hint after `error`, with what the user probably meant in place of invalid
+    settings: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
+
+    `kind` is topic or group. `removed` has the keys of --delete."""
+    if error.code is not ErrorCode.INVALID_CONFIG:
+        return ""
+    meant = dict(next(_corrections(*pair, _definitions(kind)), pair) for pair in pairs.items())
+    if len(meant) < len(pairs) or meant == pairs:
+        return ""
+    return as_options(meant) + "".join(f" --delete {quoted(key)}" for key in removed)
+
+
+def _definitions(kind: str) -> Mapping[str, Definition]:
+    from kcluster.config.groups import GROUP_SETTINGS
+    from kcluster.config.topics import TOPIC_SETTINGS
+
+    return TOPIC_SETTINGS if kind == "topic" else GROUP_SETTINGS
+
+
+def _corrections(
+    key: str, value: str, known: Mapping[str, Definition]
+) -> Iterator[tuple[str, str]]:
+    """The valid settings that `key=value` may stand for; the first is itself if it is valid. A unit
+    is never guessed, because a retention of 7 ms in place of 7 days would delete all records."""
+    from difflib import get_close_matches
+
+    key = re.sub("[-_]", ".", key.lower())
+    key = next((name for name, each in known.items() if each.synonym == key), key)
+    stem, _, unit = key.removeprefix("log.").rpartition(".")
+    if unit in TIME_UNITS and value.isdecimal():
+        key, value = f"{stem}.ms", value + TIME_UNITS[unit]
+    ending, dots = "." + key.rpartition(".")[2], key.count(".")
+    alike = [name for name in known if name.endswith(ending) and name.count(".") == dots]
+    names = [key] if key in known else get_close_matches(key, alike, 1, SIMILARITY_MIN)
+    has_unit = value[-1:].isalpha() and value[-1] != "M"  # M may mean months or megabytes
+    if has_unit:
+        names += [name for name in (f"{key}.ms", f"{key}.bytes") if name in known]
+    for name in names:
+        texts = [value, *get_close_matches(value, known[name].choices, 1, SIMILARITY_MIN)]
+        with contextlib.suppress(UsageError, ValueError):
+            if name.endswith(".ms") and has_unit:
+                texts.append(str(numbers.milliseconds(value)))
+            elif name.endswith(".bytes"):
+                texts.append(str(numbers.whole(value, is_size=True)))
+        for text in texts:
+            with contextlib.suppress(ApiError):
+                known[name].parse(text)
+                yield name, text

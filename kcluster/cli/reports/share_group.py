@@ -1,0 +1,68 @@
+"""What `kcluster group describe` and `kcluster why` show only for share groups."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kcluster.basics.model import TopicPartition, counted, first_names, member_name
+from kcluster.cli.framework import output
+from kcluster.client_core.results import Group
+from kcluster.core.rebalance_texts import range_text, span_text
+from kcluster.observe import shares
+from kcluster.observe.shares import InFlight
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
+
+RANGES_SHOWN: Final = 10
+"""How many ranges of each partition are printed, unless the output is wide."""
+
+
+def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
+    """The records in flight in a running cluster of this machine, by the name of the group."""
+    with connect(cluster) as control, BusClient() as servers:
+        return shares.in_flight(control, servers, group)
+
+
+def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) -> None:
+    """Print the start offsets, and the records in flight. `states` is None for a cluster that is
+    not of this machine."""
+    rows = []
+    for each in group.partitions:
+        tp = TopicPartition(each.topic, each.partition)
+        state = (states or {}).get(tp)
+        names = [
+            member_name(m.member, m.client_id, None) for m in group.members if tp in m.partitions
+        ]
+        rows.append([
+            *tp, each.committed, each.log_end, each.lag,
+            None if state is None else shares.count(state.ranges),
+            first_names(names, len(names) if is_wide else 1) or None,
+        ])  # fmt: skip
+    columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "MEMBERS"]
+    output.table(columns, rows, numbers=columns[1:6])
+    if states is None:
+        output.note("the records in flight are known only for a kcluster of this machine")
+    else:
+        _print_ranges(states, is_wide=is_wide)
+
+
+def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
+    rows, left_out = [], 0
+    for tp, state in states.items():
+        ranges = state.ranges if is_wide else shares.unfinished(state)
+        shown = ranges if is_wide else ranges[:RANGES_SHOWN]
+        left_out += len(ranges) - len(shown)
+        rows += [
+            [str(tp), range_text(each.first_offset, each.last_offset), each.state,
+             f"{each.delivery_count} of {state.delivery_limit}", shares.holder(each) or None,
+             span_text(each.lock_left_ms) if each.state == shares.ACQUIRED else None]
+            for each in shown
+        ]  # fmt: skip
+    if rows:
+        output.data("")
+        columns = ["PARTITION", "OFFSETS", "STATE", "DELIVERIES", "HELD BY", "LOCK LEFT"]
+        output.table(columns, rows, numbers=["DELIVERIES", "LOCK LEFT"])
+    if left_out:
+        output.note(f"and {counted(left_out, 'more range')}; -o wide shows all")
+    if text := shares.full_text(states.values()):
+        output.note(text)

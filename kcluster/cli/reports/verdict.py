@@ -1,0 +1,166 @@
+"""Prints the verdict of a load in each format, for all commands that have one."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from kcluster.basics.model import counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.parameters import shared
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
+
+if TYPE_CHECKING:
+    from kcluster.tools.chaos.reports.report import Report
+
+
+class VerdictFormat(enum.StrEnum):
+    TABLE = "table"
+    WIDE = "wide"
+    JSON = "json"
+    JUNIT = "junit"
+    HTML = "html"
+
+
+VerdictOutput = Annotated[
+    VerdictFormat,
+    shared("-o, --output", "Output format: text, JSON, JUnit XML, or a page with a time line."),
+]
+
+NOT_REPEATED = ("output_format", "progress")
+"""Parameters that do not belong to a command that repeats a run."""
+
+
+def store_report(report: Report, cluster: str, bootstrap: str | None, command: str) -> Report:
+    """The report with the command that repeats the run. It is stored for `chaos report`."""
+    import msgspec
+
+    from kcluster.tools.chaos.reports import last_verdict
+
+    report = msgspec.structs.replace(report, command=command)
+    if problem := last_verdict.save(report, cluster, bootstrap):
+        output.note(problem)
+    return report
+
+
+def command_of(context: typer.Context, **further: object) -> str:
+    """The command line of this command, with the options that the user has set in any way.
+
+    `further` has options that were chosen at random, such as a seed.
+    """
+    words = ["kcluster", *context.command_path.split()[1:]]
+    arguments: list[str] = []
+    for param in context.command.params:
+        name = param.name or ""
+        source = context.get_parameter_source(name)
+        value = further.get(name, context.params.get(name))
+        is_given = name in further or (source is not None and source.name != "DEFAULT")
+        if not is_given or value is None or name in NOT_REPEATED:
+            continue
+        texts = [_text(each) for each in (value if isinstance(value, list | tuple) else [value])]
+        if param.param_type_name == "argument":
+            arguments += ["--", *texts] if texts[0].startswith("-") or name == "program" else texts
+        elif isinstance(value, bool):
+            words += [param.opts[-1]] if value else param.secondary_opts[-1:]
+        else:
+            words += [word for text in texts for word in (param.opts[-1], text)]
+    return shlex.join([*words, *arguments])
+
+
+def _text(value: object) -> str:
+    return f"{value:g}" if isinstance(value, float) else str(value)
+
+
+def show(report: Report, output_format: VerdictFormat) -> None:
+    match output_format:
+        case VerdictFormat.JSON:
+            output.json(as_json(report))
+        case VerdictFormat.JUNIT:
+            from kcluster.tools.chaos.reports import junit
+
+            output.document(junit.document(report))
+        case VerdictFormat.HTML:
+            from kcluster.tools.chaos.reports import html_page
+
+            output.document(html_page.document(report))
+        case _:
+            print_report(report)
+
+
+def as_json(report: Report) -> dict[str, object]:
+    from kcluster.tools.chaos.reports import wording
+
+    return wording.as_json(report)
+
+
+def exit_code(report: Report) -> int:
+    if report.verdict in ("incomplete", "untested"):
+        return EXIT_UNHEALTHY
+    return 0 if report.verdict == "ok" else EXIT_CHECK_FAILED
+
+
+def print_report(report: Report) -> None:
+    from kcluster.tools.chaos.reports import wording
+
+    if struck := wording.faults_struck(report):
+        output.data(f"warning: {struck}" if wording.warning(report) else struck)
+    load = report.load
+    output.data(
+        f"{report.records_per_s:,.0f} records/s of {load.value_bytes} bytes"
+        f" to {load.topic}, {load.seconds:.1f} s"
+    )
+    if report.transactions is None:
+        output.data(
+            f"sent {report.sent:,}  acknowledged {report.acknowledged:,}  failed {report.failed:,}"
+            f"  unknown {report.unknown:,} ({report.unknown_written:,} written)"
+        )
+    else:
+        ended = report.transactions
+        output.data(
+            f"transactions: committed {ended.committed:,}  aborted {ended.aborted:,}"
+            f"  unknown {ended.unknown:,}"
+        )
+        output.data(
+            f"records: sent {report.sent:,}  committed {report.acknowledged:,}  others in the log"
+            f" {report.unknown_written:,}"
+        )
+    if report.p50_ms is not None and report.p99_ms is not None:
+        what = "acknowledge" if report.transactions is None else "commit a transaction"
+        output.data(f"time to {what}: p50 {report.p50_ms:.1f} ms  p99 {report.p99_ms:.1f} ms")
+    if report.longest_gap_ms is not None and report.longest_partition_gap_ms is not None:
+        output.data(
+            f"longest time without an acknowledgement: {report.longest_gap_ms:,.0f} ms; in a single"
+            f" partition {report.longest_partition_gap_ms:,.0f} ms"
+        )
+    for who, outage in wording.outages(report):
+        output.data(f"time without service for {who}: {wording.waited(outage)}")
+    if load.readers:
+        output.data(
+            f"read {counted(report.polled, 'record')}, {report.repeated:,} of them repeatedly"
+        )
+    if report.share is not None:
+        output.data(f"share group {load.group}:")
+        for name, count, note in wording.share_outcomes(report.share):
+            output.data(f"    {name} {count:,}: {note}")
+    for error, count in sorted(report.errors.items()):
+        output.data(f"failed with {error}: {count:,}")
+    output.data(
+        f"lost {report.lost:,}  duplicated {report.duplicated:,}  reordered {report.reordered:,}"
+        f"  diverged {report.diverged:,}"
+    )
+    for name, anomaly in wording.in_order(report):
+        output.data(wording.heading(name, anomaly, report))
+        for line in wording.details(name, anomaly, report):
+            output.data(f"    {line}")
+    # The last note of a run with a program says how that ended, which --quiet must not hide.
+    has_program = report.has_program or report.program_exit_code is not None
+    for number, note in enumerate(report.notes, 1):
+        (output.data if has_program and number == len(report.notes) else output.note)(note)
+    whole = [replica for replica in report.replicas if not replica.problem]
+    output.data(
+        f"{len(whole)} of {counted(len(report.replicas), 'replica')} read to their high watermark;"
+        f" {wording.conclusion(report)}"
+    )

@@ -1,0 +1,63 @@
+"""Prints why a command is waiting.
+
+`kcluster.client` logs a warning with the reason when it has waited for two seconds. Commands print
+these warnings to standard error.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kcluster.cli.framework import output
+
+REPEATED_S = 10.0
+"""A reason is printed again only after this time, because several clients of one command may log
+the same reason."""
+
+_printed: set[str] = set()
+"""Reasons that `say` has printed; a warning with one of them as its argument is dropped."""
+
+
+def say(reason: str, more: str = "") -> None:
+    """Print a reason at once, instead of after the two seconds that the client waits."""
+    _printed.add(reason)
+    output.note(f"{reason}{more}")
+
+
+class _PrintingHandler(logging.Handler):
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self._last_logged: dict[str, float] = {}
+
+    def emit(self, record: logging.LogRecord) -> None:
+        text, now = record.getMessage(), time.monotonic()
+        is_printed = not _printed.isdisjoint(map(str, record.args or ()))
+        if not is_printed and now - self._last_logged.get(text, -REPEATED_S) >= REPEATED_S:
+            # The text replaces a line of progress, if there is one. That line is printed again.
+            if sys.stderr.isatty():
+                output.live("")
+            output.note(text)
+        self._last_logged[text] = now
+
+
+@contextmanager
+def shown() -> Iterator[None]:
+    """Within the context, print why the client waits. With -q nothing is printed."""
+    from kcluster.client.driver import LOGGER
+
+    logger, handler = logging.getLogger(LOGGER), _PrintingHandler()
+    if any(isinstance(other, _PrintingHandler) for other in logger.handlers):
+        yield
+        return
+    propagates = logger.propagate
+    logger.addHandler(handler)
+    logger.propagate = False
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+        logger.propagate = propagates

@@ -1,0 +1,151 @@
+"""Keys and values with schemas, as `consume` prints them and `produce --schema` writes them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Callable, Mapping
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kcluster.basics.model import printable
+from kcluster.client_core.places import ConsumerRecord
+from kcluster.errors import InvalidInput
+from kcluster.observe.files.record_json import json_line
+from kcluster.registry import values
+from kcluster.registry.client import Entry, RegistryClient
+from kcluster.registry.find_version import find_version
+from kcluster.registry.formats.schema import InvalidValue, SchemaType
+
+if TYPE_CHECKING:
+    from kcluster.observe.files.jsonl import Input, Parse
+
+
+class Decoder:
+    """Makes the lines of `consume`. It calls `note` once, about the first key or value that
+    names a schema and cannot be decoded."""
+
+    def __init__(self, client: RegistryClient, note: Callable[[str], None]) -> None:
+        self._values = values.Values(client)
+        self._note = note
+        self._has_noted = False
+
+    def for_search(self) -> values.SearchDecoder:
+        return values.SearchDecoder(self._values)
+
+    def text(self, consumed: ConsumerRecord) -> bytes:
+        return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
+
+    def json_line(self, consumed: ConsumerRecord) -> bytes:
+        found = {part: self._json(consumed, is_key=part == "key") for part in ("key", "value")}
+        return json_line(consumed, {part: text for part, text in found.items() if text})
+
+    def _json(self, consumed: ConsumerRecord, *, is_key: bool) -> bytes | None:
+        record = consumed.record
+        content = record.key if is_key else record.value
+        try:
+            decoded = self._values.decode(content, record.headers, is_key=is_key)
+        except values.Undecodable as problem:
+            if not self._has_noted:
+                self._has_noted = True
+                self._note(
+                    f"the {'key' if is_key else 'value'} at offset {record.offset} of {consumed.tp}"
+                    f" is printed as it is stored, and so are others like it: {problem}"
+                )
+            return None
+        return None if decoded is None else decoded.json()
+
+
+def encoding_parser(
+    client: RegistryClient,
+    topic: str,
+    schemas: Mapping[str, tuple[str | None, str | None]],
+    parse: Parse,
+    key: bytes | None,
+    note: Callable[[str], None],
+) -> Parse:
+    """A parser that encodes the records of `parse`, and skips empty lines. `schemas` has the schema
+    and the message type for "key" and for "value". `key` is that of every record. `note` is called
+    for each file that is registered as a new version."""
+    for part, (name, message) in schemas.items():
+        if not name and (name, message) != (None, None):
+            option = "--key-schema" if part == "key" else "--schema"
+            raise InvalidInput(f"{option} needs a subject or a file")
+    encoders = [
+        _Encoder(client, _entry(client, name, f"{topic}-{part}", note), part, name, message or "")
+        for part, (name, message) in schemas.items()
+        if name
+    ]
+
+    def encoded(line: bytes, number: int) -> Input | None:
+        record = parse(line, number) if line.strip() else None
+        if record is None:
+            return None
+        if key is not None:
+            record = record._replace(key=key, key_decoded=b"")
+        for encoder in encoders:
+            record = encoder.record(record)
+        return record
+
+    return encoded
+
+
+def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str], None]) -> Entry:
+    """The schema that `name` stands for: the latest version of a subject, or a file, which is
+    registered under `subject`."""
+    from kcluster.registry.schema_files import ENDINGS, SchemaFiles
+
+    path, version = Path(name), None
+    # The subject of a Protobuf file that others import often has the ending, too.
+    if path.suffix.lower() in ENDINGS and (os.path.lexists(name) or name not in client.subjects()):
+        for file in SchemaFiles(client, [path], subject).register():
+            if file.is_new:
+                note(f"{file.path} is registered as version {file.version} of {file.subject}")
+            name, version = file.subject, file.version
+    return find_version(client, name, version)
+
+
+class _Encoder:
+    """Encodes the keys or the values of `produce`."""
+
+    def __init__(
+        self, client: RegistryClient, entry: Entry, part: str, name: str, message: str
+    ) -> None:
+        """`part` is "key" or "value". `name` is the subject or file that the user has named.
+        `message` is a message type of Protobuf, or empty."""
+        self._part, self._name, self._message = part, name, message
+        if message and entry.type is not SchemaType.PROTOBUF:
+            why = (
+                f"only Protobuf has message types, and the type of {entry.subject} is {entry.type}"
+            )
+            raise InvalidInput(f"there is no message type {message}", why)
+        self._id = entry.id or 0
+        self._schema, _ = client.parsed(entry)
+
+    def record(self, record: Input) -> Input:
+        """The record with its key or value encoded. Raises UsageError, which names the line."""
+        is_key = self._part == "key"
+        content = (record.key_decoded or record.key) if is_key else (record.decoded or record.value)
+        if content is None:
+            return record
+        encoded = self._encoded(content, f"the {self._part} of line {record.number}")
+        # Deserializers would prefer the schema in this header.
+        stale = values.KEY_HEADER if is_key else values.VALUE_HEADER
+        record = record._replace(headers=[each for each in record.headers if each[0] != stale])
+        return record._replace(key=encoded) if is_key else record._replace(value=encoded)
+
+    def _encoded(self, content: bytes, place: str) -> bytes:
+        """`content` is JSON, or a string without its quotes. `place` names it in errors."""
+        try:
+            value = json.loads(content, parse_float=Decimal)  # A float could change a number.
+            return values.encode(self._schema, self._id, value, self._message)
+        except InvalidValue as error:
+            what, why = f"{place} does not fit {self._name}", str(error)
+        except (ValueError, ArithmeticError, RecursionError) as error:
+            what, why = f"{place} is not JSON", str(error).replace("line 1 ", "at ")
+        if content.lstrip()[:1] not in (b"{", b"[", b'"'):
+            with contextlib.suppress(InvalidValue, UnicodeError):
+                return values.encode(self._schema, self._id, content.decode(), self._message)
+        raise InvalidInput(printable(what), printable(why))

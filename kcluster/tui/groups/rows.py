@@ -1,0 +1,298 @@
+"""Draws groups: a summary, and the rows of members and partitions."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.client_core.results import GroupMember
+from kcluster.core.rebalance_texts import range_text, span_text
+from kcluster.tui.groups.course import CELL_MS, Course
+from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
+from kcluster.tui.groups.why import deleted, idle, name, why
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import (
+    Line,
+    Row,
+    clean,
+    cut_partition,
+    labelled,
+    left,
+    right,
+    width_of,
+)
+from kcluster.tui.widgets.symbols import Symbols, block
+
+if TYPE_CHECKING:
+    from kcluster.wire.monitoring import ShareRange
+
+LABEL = 12
+"""The width of the labels in the summary."""
+GRAPH_MAX = 60
+"""The graph shows 5 minutes at most."""
+BAR_MAX = 40
+"""The width of the bar of a partition that has all of the lag."""
+LOW = 10
+"""The graph of a lag that never exceeds this is as high as if it did: such a lag is nothing."""
+
+ASSIGNOR_FROM = 100
+"""A summary of this width also names the assignor."""
+
+RANGES_MAX = 10
+"""How many ranges of records in flight are shown for a partition of a share group."""
+
+NAME_MIN, NAME_USUAL = 18, 48
+OFFSET, LAG, RATE = 13, 8, 9
+"""The widths of the columns for offsets, lag and rate."""
+
+
+# --- parts --------------------------------------------------------------------------------
+
+
+def state(group: WatchedGroup) -> tuple[str, str]:
+    """The state as a word, and its style."""
+    if group.state in REBALANCES:
+        return "rebalances", "warn"
+    if group.state == "NotReady":
+        return "not ready", "warn"
+    return group.state.lower(), {"Stable": "good", "Empty": "dim"}.get(group.state, "bad")
+
+
+def graph(course: Course, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
+    """The lag of the last minutes as bars of this height, the newest on the right."""
+    cells = course.cells(width)
+    highest = max(LOW, *(each or 0 for each in cells)) if cells else LOW
+    style = "warn" if course.is_growing else "graph"
+    lines: list[Line] = []
+    for above in reversed(range(height)):
+        # The share of this line that each bar fills. The lowest line always shows something.
+        shares = [None if each is None else each / highest * height - above for each in cells]
+        bars = "".join(
+            " " if share is None or (above and share <= 0) else block(symbols.blocks, min(1, share))
+            for share in shares
+        )
+        lines.append(((bars, style),))
+    return lines
+
+
+def whole_minutes(width: int) -> int:
+    """The width of a graph that shows whole minutes and has room in `width` cells."""
+    minute = 60_000 // CELL_MS
+    return max(0, min(GRAPH_MAX, width) // minute * minute)
+
+
+def rate(per_s: float | None) -> str:
+    if per_s is None:
+        return figures.NONE
+    return f"{per_s:.1f}" if 0 < per_s < 0.95 else figures.count(round(per_s))
+
+
+# --- the summary --------------------------------------------------------------------------
+
+
+def summary(
+    group: WatchedGroup, watch: GroupWatch, width: int, symbols: Symbols, *, tall: int = 1
+) -> list[Line]:
+    """State, lag and outlook, why the group is behind, what it has missed, and why members are
+    idle. `tall` is the height of the graph."""
+    word, style = state(group)
+    course = group.course
+    assignor = clean(group.described.protocol) if group.described is not None else ""
+    facts = [
+        "members not known" if group.described is None else counted(len(group.members), "member"),
+        f"coordinator: broker {group.coordinator}",
+        f"protocol: {clean(group.listing.type) or 'classic'}",
+    ]
+    if assignor and width >= ASSIGNOR_FROM:
+        facts.append(f"assignor: {assignor}")
+    rows: list[Line] = [
+        Row().add(left(" state", LABEL), "label").add(word, style)
+        .add("   " + "   ".join(facts)).line()
+    ]  # fmt: skip
+    minutes = whole_minutes(width - LABEL - 7 - 14)
+    for place, bars in enumerate(graph(course, minutes, symbols, tall)):
+        row = Row().add(left("" if place else " lag", LABEL), "label")
+        count = "" if place else figures.count(course.lag)
+        row.add(left(count, 7), course.lag_style).extend(bars)
+        if place == tall - 1:
+            row.add(f"  last {minutes * CELL_MS // 60_000} min", "dim")
+        rows.append(row.line())
+    outlook = group.outlook()
+    rows += _labelled("catches up", outlook.text, width, outlook.style)
+    if text := why(group, watch):
+        rows += _labelled("why", text, width)
+    if text := deleted(group):
+        rows += _labelled("missed", text, width, "warn")
+    if text := idle(group):
+        rows += _labelled("idle", text, width)
+    return rows
+
+
+def _labelled(label: str, text: str, width: int, style: str = "") -> list[Line]:
+    """The text in as many lines as it needs, the first of them with a label."""
+    parts = textwrap.wrap(clean(text), max(20, width - LABEL - 1)) or [""]
+    return labelled((left(f" {label}", LABEL), "label"), parts, style)
+
+
+# --- members and partitions ---------------------------------------------------------------
+
+
+class GroupRow(NamedTuple):
+    """A member, or one of its partitions."""
+
+    member: GroupMember | None
+    """None for partitions that no member reads."""
+    tp: TopicPartition | None = None
+    """None in the row of the member itself."""
+    partitions: Sequence[TopicPartition] = ()
+    """In the row of a member: all that it has."""
+    records: ShareRange | None = None
+    """In a row below a partition of a share group: some of its records in flight."""
+    more: int = 0
+    """In the last of these rows: how many further ranges have no row."""
+
+
+def by_member(group: WatchedGroup) -> list[GroupRow]:
+    """Each member with its partitions below it, and at the end those without a member."""
+    if group.is_shared:
+        return _shared(group, group.partitions)
+    rows = []
+    for member in group.members:
+        rows.append(GroupRow(member, partitions=member.partitions))
+        rows += [GroupRow(member, tp) for tp in member.partitions]
+    owners = group.owners()
+    free = [tp for tp in group.partitions if tp not in owners]
+    if free:
+        rows.append(GroupRow(None, partitions=free))
+        rows += [GroupRow(None, tp) for tp in free]
+    return rows
+
+
+def by_lag(group: WatchedGroup) -> list[GroupRow]:
+    """The partitions, those with the largest lag first."""
+    owners, course = group.owners(), group.course
+    ordered = sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
+    if group.is_shared:
+        return _shared(group, ordered)
+    return [GroupRow(owners.get(tp), tp) for tp in ordered]
+
+
+def _shared(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[GroupRow]:
+    """The partitions of a share group, each with its unfinished records, and then its members."""
+    from kcluster.observe.shares import unfinished  # noqa: PLC0415 - few have share groups
+
+    rows = []
+    for tp in partitions:
+        ranges = unfinished(group.in_flight[tp]) if tp in group.in_flight else []
+        rows += [GroupRow(None, tp), *(GroupRow(None, tp, (), r) for r in ranges[:RANGES_MAX])]
+        if len(ranges) > RANGES_MAX:
+            rows.append(GroupRow(None, tp, more=len(ranges) - RANGES_MAX))
+    return rows + [GroupRow(each, partitions=each.partitions) for each in group.members]
+
+
+def longest_name(group: WatchedGroup) -> int:
+    """The width that the names of the members and the indented partitions need."""
+    names = [*map(name, group.members), *(f"  {tp} " for tp in group.partitions)]
+    return max(map(width_of, names), default=0)
+
+
+def _name_width(width: int, longest: int) -> int:
+    """A long name takes the room of the bars."""
+    rest = width - 2 * OFFSET - LAG - RATE
+    return max(NAME_MIN, min(NAME_USUAL, rest - 12), min(longest, rest))
+
+
+def head(width: int, longest: int, *, is_shared: bool = False) -> Line:
+    names, at = ("PARTITION, MEMBER", "START") if is_shared else ("MEMBER, PARTITION", "COMMITTED")
+    row = Row().add(left(names, _name_width(width, longest)))
+    row.add(right(at, OFFSET)).add(right("LOG END", OFFSET))
+    return row.add(right("LAG", LAG)).add(right("READS/s", RATE)).line(base="dim")
+
+
+def line(
+    row: GroupRow,
+    group: WatchedGroup,
+    watch: GroupWatch,
+    width: int,
+    longest: int,
+    symbols: Symbols,
+    *,
+    with_member: bool = False,
+) -> Line:
+    """`longest` is the result of `longest_name`. `with_member` adds the member to the row of a
+    partition."""
+    wide = _name_width(width, longest)
+    if group.is_shared and (row.tp is None or row.records is not None or row.more):
+        return _shared_line(row, group, wide)
+    if row.tp is None:
+        return _member_line(row, group, wide)
+    tp, course = row.tp, group.course
+    committed = course.samples[-1].committed.get(tp) if course.samples else None
+    end, lag = watch.high_watermark(tp), course.lag_of(tp)
+    indent = "" if with_member or group.is_shared else "  "
+    text = Row().add(left(indent + cut_partition(*tp, wide - len(indent) - 1), wide))
+    text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
+    if end is None:
+        status = watch.partitions.get(tp)
+        reason = "deleted" if status is None else "no leader" if status.is_offline else "not known"
+        text.add(right(reason, OFFSET), "bad")
+    else:
+        text.add(right(str(end), OFFSET))
+    text.add(right(figures.count(lag), LAG), "warn" if lag else "")
+    text.add(right(rate(course.read_of(tp)), RATE))
+    if with_member and not group.is_shared:
+        member = "no member" if row.member is None else name(row.member)
+        text.add(f"  {member}", "warn" if row.member is None else "dim")
+    elif (spare := width - text.width - 2) >= 8 and course.lag:
+        text.add("  " + symbols.fill * round(min(spare, BAR_MAX) * (lag or 0) / course.lag), "bar")
+    return text.line()
+
+
+def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
+    """`wide` is the width of the column for names. Long facts take what the name leaves free."""
+    course, member, own = group.course, row.member, row.partitions
+    who, style = ("no member", "warn") if member is None else (name(member), "title")
+    host = f"  {clean(member.host)}" if member is not None and member.host else ""
+    facts = f"  {counted(len(own), 'partition')}{host}" if own else f"  idle{host}"
+    taken = max(0, min(width_of(facts) - 2 * OFFSET, wide - width_of(who)))
+    text = Row().add(left(who, wide - taken), style)
+    text.add(left(facts, 2 * OFFSET + taken), "" if own else "warn")
+    lags = [lag for tp in own if (lag := course.lag_of(tp)) is not None]
+    lag = sum(lags) if lags else None
+    text.add(right(figures.count(lag), LAG), "warn" if lag else "")
+    text.add(right(rate(course.read_of(*own) if own else 0), RATE))
+    return text.line()
+
+
+def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
+    """The line of a member of a share group, or of records in flight."""
+    from kcluster.observe import shares  # noqa: PLC0415 - few have share groups
+
+    if (member := row.member) is not None:
+        facts = counted(len(row.partitions), "partition")
+        if group.in_flight:
+            ranges = (each for state in group.in_flight.values() for each in state.ranges)
+            held = shares.count(each for each in ranges if each.member_id == member.member)
+            facts += f", holds {counted(held, 'record')}"
+        text = Row().add(left(name(member), wide), "title")
+        return text.add(f"  {facts}  {clean(member.host)}").line()
+    if row.records is None or row.tp is None:
+        return ((f"  and {counted(row.more, 'more range')}", "dim"),)
+    records, limit = row.records, group.in_flight[row.tp].delivery_limit
+    is_held = records.state == shares.ACQUIRED
+    text = Row().add(f"  {range_text(records.first_offset, records.last_offset):<12} ")
+    deliveries = f"delivery {records.delivery_count} of {limit}"
+    text.add(deliveries, "warn" if records.delivery_count > is_held else "")
+    if not is_held:
+        return text.add(" has ended; waits for a member", "dim").line()
+    lock = span_text(records.lock_left_ms)
+    return text.add(f"  lock {lock:>6}  held by {clean(shares.holder(records))}").line()
+
+
+def shown(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:
+    """The rows for which there is room, and how many are left out."""
+    if len(rows) <= room:
+        return rows, 0
+    return rows[: room - 1], len(rows) - room + 1

@@ -1,0 +1,247 @@
+"""Watches the consumer groups and share groups of a cluster, for the pages that show them.
+
+GroupFeed    asks the coordinators, in the thread of a page
+GroupWatch   has what is known of all groups; the pages share it
+
+The ends of the logs come from the snapshots that the TUI receives anyway. So a few requests are
+enough, however many groups and partitions there are. Groups that are not on the screen are asked
+for less often when their responses are large.
+"""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.admin import GROUPS_MS, Admin
+from kcluster.client_core import group_operations as ops
+from kcluster.client_core import results
+from kcluster.client_core.results import Group, GroupListing, GroupMember
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
+from kcluster.tui.groups.course import NOBODY_READS, Course, Outlook
+from kcluster.tui.page_sources import PageConnections
+from kcluster.tui.view import View
+
+if TYPE_CHECKING:
+    from kcluster.observe.shares import InFlight
+
+EVERY_S: Final = 1.0
+EXTERNAL_EVERY_S: Final = 2.0
+"""The ends of the logs of an external cluster do not arrive more often."""
+SHARE: Final = 0.005
+"""A page uses at most this share of a core to ask for groups: large responses come less often."""
+
+LIST_S_MAX: Final = 5.0
+"""Groups are listed again after this time, so that new ones are soon on the screen. The offsets of
+all groups are asked for as often, unless that takes more than WHOLE_SHARE of a core."""
+WHOLE_SHARE: Final = 0.01
+
+REBALANCES: Final = frozenset(
+    {"PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"}
+)
+"""The states in which partitions are being assigned anew."""
+
+
+class FetchedGroups(NamedTuple):
+    at_ms: int
+    """Monotonic time."""
+    listed: list[GroupListing] | None
+    """All groups of the cluster; None if they were not listed this time."""
+    committed: dict[str, dict[TopicPartition, int]]
+    described: list[Group]
+    """The groups on the screen and new ones, with their members."""
+    unfinished: Mapping[str, Mapping[TopicPartition, int]] = {}
+    """The lag of share groups, whose start offsets are in `committed`."""
+    in_flight: Mapping[str, InFlight] = {}
+    """The records in flight of the share groups on the screen, in a cluster of this machine."""
+
+
+class GroupFeed:
+    """Fetches groups and their offsets. Only one thread uses it."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+        self.connections = PageConnections(view, GROUPS_MS)
+        self._last_admin: Admin | None = None
+        self._listed: list[GroupListing] = []
+        self._list_at = 0.0
+        """When the groups are listed again."""
+        self._whole_at = 0.0
+        """When the offsets of all groups are asked for again."""
+        self.every_s = EVERY_S
+        """How long to wait before the next `fetch`."""
+
+    def fetch(self, shown: Collection[str]) -> FetchedGroups:
+        """`shown`: the names of the groups on the screen. New groups are described, too."""
+        began_s = time.thread_time()
+        admin = self.connections.admin()
+        is_first, self._last_admin = admin is not self._last_admin, admin
+        is_whole = time.monotonic() >= self._whole_at
+        known = {each.group for each in self._listed}
+        listed = None
+        if is_whole or time.monotonic() >= self._list_at:
+            listed = self._listed = admin.groups()
+            self._list_at = time.monotonic() + LIST_S_MAX
+        wanted = [each for each in self._listed if each.group in shown or each.group not in known]
+        asked = self._listed if is_whole else wanted
+        committed = admin.do(ops.committed_by_listed(asked))
+        shared = [each for each in asked if each.type == results.SHARE]
+        unfinished = {}
+        for name, own in (admin.do(ops.starts_by_listed(shared)) if shared else {}).items():
+            committed[name] = {tp: at for tp, (at, _) in own.items() if at is not None}
+            unfinished[name] = {tp: lag for tp, (_, lag) in own.items() if lag is not None}
+        described = admin.do(ops.describe_listed(wanted))
+        in_flight = self._in_flight([each.group for each in shared if each.group in shown])
+        now_s, used_s = time.monotonic(), time.thread_time() - began_s
+        if is_whole and not is_first:  # The first call also connects to the brokers.
+            self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
+        least_s = EXTERNAL_EVERY_S if self._view.is_external else EVERY_S
+        self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
+        return FetchedGroups(int(now_s * 1000), listed, committed, described, unfinished, in_flight)
+
+    def _in_flight(self, names: list[str]) -> dict[str, InFlight]:
+        if not names or self._view.is_external:
+            return {}
+        from kcluster.observe.shares import in_flight  # noqa: PLC0415 - few have share groups
+
+        found = in_flight(*self.connections.processes(), names[0] if len(names) == 1 else None)
+        return {name: found.get(name, {}) for name in names}
+
+
+@dataclass(slots=True)
+class WatchedGroup:
+    listing: GroupListing
+    course: Course = field(default_factory=Course)
+    described: Group | None = None
+    """None until the group has been described."""
+    state: str = ""
+    rebalances_since_ms: int | None = None
+    """Since when partitions are being assigned anew; None if they are not."""
+    topics: set[str] = field(default_factory=set)
+    """The topics of `partitions`. The filter searches them for all groups."""
+    in_flight: InFlight = field(default_factory=dict)
+    """Known only for a share group that is on the screen, in a cluster of this machine."""
+
+    def describe(self, group: Group) -> None:
+        before = self.described
+        if (
+            before is None
+            or {m.member for m in before.members} != {m.member for m in group.members}
+            or (before.state in REBALANCES and group.state not in REBALANCES)
+        ):
+            self.course.restart()
+        self.described, self.state = group, group.state
+
+    @property
+    def name(self) -> str:
+        return self.listing.group
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether this group is a share group."""
+        return self.listing.type == results.SHARE
+
+    @property
+    def members(self) -> list[GroupMember]:
+        return self.described.members if self.described is not None else []
+
+    def outlook(self) -> Outlook:
+        """When the group will have caught up."""
+        if self.described is not None and not self.members and self.course.lag:
+            return NOBODY_READS
+        return self.course.outlook()
+
+    @property
+    def coordinator(self) -> int:
+        return self.listing.coordinator
+
+    @property
+    def partitions(self) -> list[TopicPartition]:
+        """The partitions with a committed offset or a member, sorted."""
+        committed = self.course.samples[-1].committed if self.course.samples else {}
+        owned = {tp for member in self.members for tp in member.partitions}
+        return sorted(committed.keys() | owned)
+
+    def owners(self) -> dict[TopicPartition, GroupMember]:
+        return {tp: member for member in self.members for tp in member.partitions}
+
+
+class GroupWatch:
+    def __init__(self) -> None:
+        self.groups: dict[str, WatchedGroup] = {}
+        self.partitions: dict[TopicPartition, PartitionStatus] = {}
+        """All partitions of the cluster."""
+        self.now_ms = 0
+        """Monotonic time of the last responses."""
+        self.is_known = False
+        """Whether the groups have been listed yet."""
+        self.looks = 0
+        """How many answers were taken over. While it stays the same, pages need not be drawn anew:
+        the TUI asks for that several times a second."""
+        self._worst_first: list[WatchedGroup] | None = None
+
+    def take(self, found: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
+        self.now_ms = found.at_ms
+        self.looks += 1
+        self._worst_first = None
+        self.partitions = {
+            TopicPartition(each.topic, each.partition): each
+            for each in (snapshot.partitions if snapshot is not None else ())
+        }
+        if found.listed is not None:
+            self.is_known = True
+            before = self.groups
+            self.groups = {
+                each.group: before.get(each.group) or WatchedGroup(each) for each in found.listed
+            }
+            for each in found.listed:
+                self.groups[each.group].listing = each
+                self.groups[each.group].state = each.state
+        for group in found.described:
+            if (watched := self.groups.get(group.group)) is not None:
+                watched.describe(group)
+                watched.in_flight = found.in_flight.get(group.group, {})
+        read = {tp for each in found.committed.values() for tp in each}
+        logs = {tp: log for tp in read if (log := self._leader(tp)) is not None}
+        ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
+        starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
+        for name, committed in found.committed.items():
+            watched = self.groups.get(name)
+            if watched is None:
+                continue
+            watched.course.add(
+                found.at_ms,
+                committed,
+                {tp: ends[tp] for tp in committed if tp in ends},
+                {tp: starts[tp] for tp in committed if tp in starts},
+                found.unfinished.get(name),
+            )
+            watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
+            if watched.state not in REBALANCES:
+                watched.rebalances_since_ms = None
+            elif watched.rebalances_since_ms is None:
+                watched.rebalances_since_ms = found.at_ms
+
+    def worst_first(self) -> list[WatchedGroup]:
+        """The groups that read, but too slowly, come first, then those with the largest lag."""
+
+        def key(group: WatchedGroup) -> tuple[bool, int, str]:
+            is_losing = group.course.is_growing and bool(group.members)
+            return not is_losing, -(group.course.lag or 0), group.name
+
+        if self._worst_first is None:
+            self._worst_first = sorted(self.groups.values(), key=key)
+        return self._worst_first
+
+    def high_watermark(self, tp: TopicPartition) -> int | None:
+        """Where consumers read up to; None while the partition has no leader that answers."""
+        leader = self._leader(tp)
+        return leader.high_watermark if leader is not None else None
+
+    def _leader(self, tp: TopicPartition) -> ReplicaStatus | None:
+        status = self.partitions.get(tp)
+        return None if status is None else status.leader_replica

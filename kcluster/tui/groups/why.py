@@ -1,0 +1,200 @@
+"""Says in one sentence why a group is behind, and why members are idle."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from kcluster.basics.model import TopicPartition, counted, deleted_unread, member_name
+from kcluster.client_core.group_types import KNOWN_TYPES
+from kcluster.client_core.results import GroupMember
+from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import clean
+
+LONG_REBALANCE_MS: Final = 10_000
+"""A rebalance that lasts longer is reported as one that does not end. Kafka waits 3 s for further
+members when a group is new (`group.initial.rebalance.delay.ms`)."""
+
+
+def why(group: WatchedGroup, watch: GroupWatch) -> str:
+    """The first of the known causes that applies, the most certain ones first. It is "" while the
+    rates are being measured."""
+    stopped = _held_up if group.is_shared else _stopped_members
+    causes = _no_leader, _not_ready, _rebalance, _no_members, _transaction, stopped, _unowned
+    for cause in causes:
+        if (reason := cause(group, watch)) is not None:
+            return clean(reason)
+    return _speed(group)
+
+
+def _offline(group: WatchedGroup, watch: GroupWatch) -> list[TopicPartition]:
+    return [
+        tp for tp in group.partitions if tp in watch.partitions and watch.partitions[tp].is_offline
+    ]
+
+
+def _no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    offline = _offline(group, watch)
+    if not offline:
+        return None
+    verb = "has" if len(offline) == 1 else "have"
+    return f"{names(offline)} {verb} no leader, so nobody can read there"
+
+
+def _not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """The state of a streams group whose topology cannot be set up (KIP-1071)."""
+    if group.state != "NotReady":
+        return None
+    return "it is not ready: topics of its topology are missing or have the wrong partitions"
+
+
+def _rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    since_ms = group.rebalances_since_ms
+    if since_ms is None:
+        return None
+    lasts_ms = watch.now_ms - since_ms
+    if lasts_ms < LONG_REBALANCE_MS:
+        return "it rebalances: its partitions are being assigned anew"
+    whose = [each for each in group.members if each.epoch is not None and not each.is_reconciled]
+    if whose:
+        cause = f"{name(whose[0])} has not given up or taken over its partitions yet"
+    else:
+        cause = "a member has not joined again yet"
+    return f"it has been rebalancing for {lasts_ms // 1000} s: {cause}"
+
+
+def _no_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    if group.described is None or group.members:
+        return None
+    if group.course.lag:
+        return "it has no members, so nobody reads"
+    return "it has no members now"
+
+
+def _transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """Partitions in which the group has read up to the first open transaction."""
+    committed = group.course.samples[-1].committed if group.course.samples else {}
+    for tp, at in committed.items():
+        status = watch.partitions.get(tp)
+        if status is None or status.held_back is None or at != status.last_stable_offset:
+            continue
+        id = status.held_back.transactional_id
+        whose = "an open transaction" if id is None else f"the open transaction of {id}"
+        return f"in {tp} it has read up to {whose}; with read_committed, it waits for its end"
+    return None
+
+
+def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """Members that commit nothing although there is something to read."""
+    course = group.course
+    stopped, moving = [], False
+    for member in group.members:
+        stuck = [tp for tp in member.partitions if course.samples and course.is_stuck(tp)]
+        if stuck and not any(map(course.lag_of, set(member.partitions).difference(stuck))):
+            stopped.append((member, stuck))
+        elif not moving and any(course.read_of(tp) for tp in member.partitions):
+            moving = True
+    if not stopped:
+        return None
+    seconds = (course.samples[-1].at_ms - course.samples[0].at_ms) // 1000
+    if not moving:
+        return f"its members have committed nothing for {seconds} s"
+    member, stuck = stopped[0]
+    more = f" and {len(stopped) - 1} more" if len(stopped) > 1 else ""
+    verb = "have" if more else "has"
+    return (
+        f"{name(member)}{more} {verb} stopped reading: {names(stuck)} did not move for {seconds} s,"
+        " while others did"
+    )
+
+
+def _held_up(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """Records that keep the start offsets of a share group from moving."""
+    from kcluster.observe.shares import full_text, repeated_text  # noqa: PLC0415 - few have any
+
+    states, course = group.in_flight.values(), group.course
+    owners = group.owners()
+    stuck = [tp for tp in sorted(owners) if course.samples and course.is_stuck(tp)]
+    if text := "; ".join(filter(None, (repeated_text(states), full_text(states)))):
+        return text
+    if not stuck:
+        return None
+    seconds = (course.samples[-1].at_ms - course.samples[0].at_ms) // 1000
+    return f"the first unfinished record of {names(stuck)} was not accepted for {seconds} s"
+
+
+def _unowned(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """Partitions with lag that no member reads, for example after a change of the subscription."""
+    if group.listing.type not in KNOWN_TYPES:
+        return None
+    owners = group.owners()
+    free = [tp for tp in group.partitions if tp not in owners and group.course.lag_of(tp)]
+    if not free:
+        return None
+    lag = sum(group.course.lag_of(tp) or 0 for tp in free)
+    verb = "has" if len(free) == 1 else "have"
+    return f"{names(free)} {verb} no member, which is {figures.count(lag)} of its lag"
+
+
+def _speed(group: WatchedGroup) -> str:
+    course = group.course
+    if not course.is_measured:
+        return ""
+    read, written = course.read_per_s or 0.0, course.written_per_s or 0.0
+    if not read and not written:
+        return "producers write nothing"
+    rates = f"it reads {per_s(read)}, and producers write {per_s(written)}"
+    if not course.is_growing:
+        return rates
+    working = sum(1 for each in group.members if each.partitions)
+    partitions = sum(len(each.partitions) for each in group.members)
+    if group.is_shared:
+        advice = "more members can help, also more than there are partitions"
+    elif working < partitions:
+        advice = f"more members can help: {counted(working, 'member')} for {partitions} partitions"
+    else:
+        advice = "more members cannot help: each partition has one"
+    return f"{rates}; {advice}"
+
+
+def deleted(group: WatchedGroup) -> str:
+    """How many records retention or `topic trim` has taken from the group; "" if none."""
+    counts = group.course.deleted
+    return f"{deleted_unread(sum(counts.values()))}: {names(sorted(counts))}" if counts else ""
+
+
+def idle(group: WatchedGroup) -> str:
+    """Why some members have no partitions; "" if all have some."""
+    members = group.members
+    without = sum(1 for each in members if not each.partitions)
+    if not without or group.rebalances_since_ms is not None:
+        return ""
+    assigned = sum(len(each.partitions) for each in members)
+    verb = "has" if without == 1 else "have"
+    if assigned == len(members) - without:
+        return (
+            f"{counted(assigned, 'partition')}, so {without} of {len(members)} members {verb} none"
+        )
+    return f"{without} of {len(members)} members {verb} no partition"
+
+
+# --- words --------------------------------------------------------------------------------
+
+
+def name(member: GroupMember) -> str:
+    return clean(member_name(member.member, member.client_id, member.instance_id))
+
+
+def names(partitions: Iterable[TopicPartition]) -> str:
+    """orders-0; orders-0 and orders-1; orders-0 and 3 more."""
+    found = list(partitions)
+    if len(found) <= 2:
+        return " and ".join(map(str, found))
+    return f"{found[0]} and {len(found) - 1} more"
+
+
+def per_s(rate: float) -> str:
+    """12 records/s, 9.1k records/s; 0.4 records/s."""
+    text = f"{rate:.1f}" if 0 < rate < 9.95 else figures.count(round(rate))
+    return f"{text.removesuffix('.0')} records/s"

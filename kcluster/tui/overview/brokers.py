@@ -1,0 +1,331 @@
+"""The brokers: as cards, as a table on small screens, or in one line on other pages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from kcluster.basics.model import COORDINATOR, address_text, counted
+from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
+from kcluster.tui.overview.history import Traffic
+from kcluster.tui.overview.panels import percent, state_of
+from kcluster.tui.view import View
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import (
+    Line,
+    Row,
+    Span,
+    beside,
+    box,
+    clean,
+    cut,
+    left,
+    right,
+    width_of,
+)
+from kcluster.tui.widgets.places import Places
+from kcluster.tui.widgets.symbols import Symbols, block
+
+CARD_HEIGHT = 8
+CARD_WIDTH_MIN = 30
+
+DISK_WARNS, DISK_BAD = 0.9, 0.97
+"""When more than this share of a file system is used, it is shown as a warning or as an error."""
+
+STATE = 14
+"""The width of a state in the table, such as "✗ KILLED 59s"."""
+ONE_LINE_REST = 10
+"""The room that a broker needs in `one_line` beside its id, on average."""
+GRAPH_MIN, GRAPH_MAX = 8, 40
+"""The widths of the graph in the table of an external cluster."""
+
+
+def one_line(view: View, width: int) -> Places[int]:
+    """One line with the state of all processes, for pages that do not show them."""
+    snapshot = view.snapshot
+    assert snapshot is not None
+    row: Places[int] = Places()
+    statuses: list[tuple[int, str, BrokerStatus | CoordinatorStatus]] = [
+        (broker.id, f"{broker.id}", broker) for broker in snapshot.brokers
+    ]
+    if snapshot.external is None:
+        statuses.append((COORDINATOR, f"{view.coordinator_key} coordinator", snapshot.coordinator))
+    elif sum(len(name) + ONE_LINE_REST for _, name, _ in statuses) > width:
+        statuses = [(b.id, f"{b.id}", b) for b in snapshot.brokers if not view.answers(b)]
+        row.add(f" {counted(len(snapshot.brokers) - len(statuses), 'broker')} ")
+        row.add(f"{view.symbols.up} up  ", "good")
+    for id, name, status in statuses:
+        symbol, state, style = _seen_state(id, status, snapshot, view.symbols)
+        is_selected = view.selected == id
+        row.place(
+            id,
+            ((view.symbols.cursor if is_selected else " ", "focus"),
+             (f"{name} ", "title" if is_selected else ""), (f"{symbol} {state}", style)),
+        )  # fmt: skip
+        row.add("  ")
+    return row
+
+
+def _seen_state(
+    id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
+) -> tuple[str, str, str]:
+    """Return `state_of`, or "no answer" for a listed broker that the TUI cannot reach."""
+    if status.state == "running" and snapshot.external and id in snapshot.external.silent:
+        return symbols.warns, "no answer", "warn"
+    return state_of(status, snapshot.at_ms, symbols)
+
+
+def cards(view: View, width: int) -> list[Line]:
+    snapshot = view.snapshot
+    assert snapshot is not None
+    brokers = snapshot.brokers
+    each = width // len(brokers)
+    widths = [each] * (len(brokers) - 1) + [width - each * (len(brokers) - 1)]
+    return beside(
+        [_card(view, snapshot, broker, wide) for broker, wide in zip(brokers, widths, strict=True)]
+    )
+
+
+def _card(view: View, snapshot: ClusterSnapshot, broker: BrokerStatus, width: int) -> list[Line]:
+    symbols = view.symbols
+    traffic = view.traffic[broker.id]
+    inner = width - 4
+    is_selected = view.selected == broker.id
+    symbol, state, style = state_of(broker, snapshot.at_ms, symbols)
+    if broker.pid:
+        first = (
+            f"pid {broker.pid}  :{broker.port}  cpu {percent(traffic)}"
+            f"  rss {figures.size(broker.rss)}"
+        )
+        if len(first) > inner:
+            first = f":{broker.port} cpu {percent(traffic)} rss {figures.size(broker.rss)}"
+        words: Line = ((first, ""),)
+    else:
+        end = clean(broker.last_end).replace(" by command", "") or state
+        words = ((end, style), ("   r start   l log", "dim"))
+    graph = max(4, inner - 17)
+    rows = [
+        words,
+        _flow("in ", list(traffic.bytes_in), traffic, graph, symbols),
+        _flow("out", list(traffic.bytes_out), traffic, graph, symbols),
+        _disk(broker, graph, symbols),
+        (
+            (f"leads {broker.leads} of {broker.replicas}{' replicas' * (inner >= 36)}", ""),
+            ("  max lag ", ""),
+            (figures.count(broker.max_lag), "warn" if broker.max_lag else ""),
+        ),
+        ((_logs_and_clients(broker, inner), "dim"),),
+    ]
+    lines = box(
+        f"{broker.id} {symbol} {state}",
+        [((" ", ""), *row) for row in rows],
+        width,
+        CARD_HEIGHT,
+        symbols,
+        is_active=is_selected,
+        title_style=style,
+    )
+    if is_selected:
+        (corner, edge), *rest = lines[0]
+        lines[0] = ((symbols.cursor, "focus"), (corner[1:], edge), *rest)
+    return lines
+
+
+def _logs_and_clients(broker: BrokerStatus, width: int) -> str:
+    """The size of the logs and the number of clients, or only the clients when space is short."""
+    logs = f"logs {figures.size(broker.size)}"
+    counters = broker.counters
+    if counters is None or not broker.pid:
+        held = counted(broker.segments or 0, "segment")
+        return "" if broker.size is None else f"{logs} in {held}"
+    clients = f"{counters.connections} TCP, {counters.bus_clients} ZeroMQ"
+    choices = (f"{logs}   clients {clients}", f"clients {clients}", clients)
+    return next((text for text in choices if len(text) <= width), clients)
+
+
+def _flow(name: str, samples: list[float], traffic: Traffic, width: int, symbols: Symbols) -> Line:
+    text = figures.rate(samples[-1] if samples else None)
+    return ((f"{name} ", "label"), *spark(samples, traffic, width, symbols), (f"  {text:>10}", ""))
+
+
+def spark(samples: list[float], traffic: Traffic, width: int, symbols: Symbols) -> Line:
+    """A bar for each of the last seconds. Its height is relative to the highest sample."""
+    samples = samples[-width:]
+    running = list(traffic.was_running)[-width:]
+    top = max(samples, default=0.0) or 1.0
+    text = "".join(
+        block(symbols.blocks, value / top) if value or is_running else symbols.none
+        for value, is_running in zip(samples, running, strict=True)
+    )
+    return ((" " * (width - len(text)), ""), (text, "graph"))
+
+
+def _disk(broker: BrokerStatus, width: int, symbols: Symbols) -> Line:
+    """The used part of the file system with the broker's data. A broker fails when it is full."""
+    share = broker.disk_share
+    full = round(width * (share or 0))
+    return (
+        ("disk ", "label"),
+        (symbols.fill * full, _disk_style(share) or "bar"), (symbols.rest * (width - full), "dim"),
+        (f" {_percent_of(share) + ' full':>10}", _disk_style(share)),
+    )  # fmt: skip
+
+
+def _percent_of(share: float | None) -> str:
+    return figures.NONE if share is None else f"{share:.0%}"
+
+
+def _disk_style(share: float | None) -> str:
+    return "bad" if (share or 0) >= DISK_BAD else "warn" if (share or 0) >= DISK_WARNS else ""
+
+
+def table(view: View, width: int, height: int, *, with_coordinator: bool) -> list[Line]:
+    """A table with a row for each broker, for screens that are too small for cards."""
+    snapshot = view.snapshot
+    assert snapshot is not None
+    inner = width - 2
+    if snapshot.external is not None:
+        return _external_table(view, snapshot, width, height)
+    # ID STATE CPU RSS | IN graph rate OUT | DISK LOGS SEG | LEAD LAG
+    # One blank at the end. A narrow screen leaves out CPU, RSS and DISK.
+    fixed = 4 + STATE + 6 + 6 + 6 + 5 + 6 + 7 + 1
+    has_process = inner >= fixed + 17
+    fixed += 17 * has_process
+    spare = max(0, inner - fixed)
+    graph = min(40, spare) if spare >= 4 else 0
+    head = Row().add(f" ID {'STATE':<{STATE}}").add(f"{'CPU':>5}{'RSS':>6}" if has_process else "")
+    head.add(" " * graph).add(f"{'IN/s':>6}{'OUT/s':>6}").add("  DISK" if has_process else "")
+    head.add(f"{'LOGS':>6}{'SEG':>5}{'LEADS':>6}{'LAG':>7}")
+    rows = [head.line(base="dim")]
+    if with_coordinator:
+        rows.append(_coordinator_row(view, snapshot))
+    shown = _shown_in_table(view, height - 2 - len(rows))
+    rows += [_broker_row(view, broker, graph, has_process=has_process) for broker in shown]
+    hidden = len(snapshot.brokers) - len(shown)
+    hint = f"{hidden} more" if hidden > 0 else ""
+    return box("brokers", rows, width, height, view.symbols, hint=hint)
+
+
+class _Column(NamedTuple):
+    name: str
+    cells: list[Span]
+    """Each broker has one cell."""
+    is_number: bool = True
+
+    @property
+    def width(self) -> int:
+        """The width includes the gap between two columns."""
+        return 2 + max([len(self.name), *(width_of(text) for text, _ in self.cells)])
+
+    def fitted(self, text: str, width: int) -> str:
+        return right(text, width) if self.is_number else left(f"  {text}", width)
+
+
+def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: int) -> list[Line]:
+    """The table with what Kafka's requests tell. A column is left out when nothing in it is known,
+    and on a narrow screen."""
+    found, symbols = snapshot.brokers, view.symbols
+
+    def column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
+        return _Column(name, [(text, "") for text in texts], is_number)
+
+    states = [_seen_state(each.id, each, snapshot, symbols) for each in found]
+    addresses = (clean(address_text(b.host, b.port)) if b.host else figures.NONE for b in found)
+    columns = [
+        _Column("STATE", [(f"{mark} {text}", style) for mark, text, style in states], False),
+        column("ADDRESS", (cut(text, width // 3) for text in addresses), is_number=False),
+        column("RACK", (clean(b.rack or figures.NONE) for b in found), is_number=False),
+        column("REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in found)),
+        _Column("DISK", [(_percent_of(b.disk_share), _disk_style(b.disk_share)) for b in found]),
+        column("LOGS", (figures.size(b.size) for b in found)),
+        column("LEADS", (str(b.leads) for b in found)),
+        column("REPLICAS", (str(b.replicas) for b in found)),
+        _Column("LAG", [(figures.count(b.max_lag), "warn" if b.max_lag else "") for b in found]),
+    ]
+    columns = [each for each in columns if any(text != figures.NONE for text, _ in each.cells)]
+    digits = max([2, *(len(str(each.id)) for each in found)])
+    room = width - digits - 4
+    for name in ("REPLICAS", "DISK", "RACK", "ADDRESS"):
+        if sum(each.width for each in columns) > room:
+            columns = [each for each in columns if each.name != name]
+    widths = [each.width for each in columns]
+    graph = min(GRAPH_MAX, room - sum(widths) - 2)
+    head = Row().add(f" {'ID':<{digits}}")
+    shown = _shown_in_table(view, height - 3)
+    rows = {each.id: Row() for each in shown}
+    for id, row in rows.items():
+        row.add(symbols.cursor if id == view.selected else " ", "focus")
+        row.add(f"{id:<{digits}}", "title" if id == view.selected else "")
+    for each, wide in zip(columns, widths, strict=True):
+        has_graph = each.name == "REC/S" and graph >= GRAPH_MIN
+        head.add(" " * (graph + 2) * has_graph + each.fitted(each.name, wide))
+        for broker, (text, style) in zip(found, each.cells, strict=True):
+            if (own := rows.get(broker.id)) is None:
+                continue
+            if has_graph:
+                traffic = view.traffic[broker.id]
+                own.add("  ").extend(spark(list(traffic.records_in), traffic, graph, symbols))
+            own.add(each.fitted(text, wide), style)
+    hidden = len(found) - len(shown)
+    lines = [head.line(base="dim"), *(row.line() for row in rows.values())]
+    return box("brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0))
+
+
+def _shown_in_table(view: View, room: int) -> list[BrokerStatus]:
+    """The brokers for which there is room, the selected one among them."""
+    assert view.snapshot is not None
+    found = view.snapshot.brokers
+    at = next((at for at, broker in enumerate(found) if broker.id == view.selected), 0)
+    first = max(0, min(at - room + 1, len(found) - room))
+    return found[first : first + room]
+
+
+def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
+    """The process in this line of the table; None when there is none."""
+    ids = [each.id for each in _shown_in_table(view, height - 3 - with_coordinator)]
+    ids = [COORDINATOR, *ids] if with_coordinator else ids
+    return ids[y - 2] if 0 <= y - 2 < len(ids) else None
+
+
+def card_at(view: View, width: int, x: int) -> int:
+    """The broker whose card is at this column."""
+    assert view.snapshot is not None
+    found = view.snapshot.brokers
+    return found[min(x // (width // len(found)), len(found) - 1)].id
+
+
+def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
+    own = snapshot.coordinator
+    row = _row_head(view, COORDINATOR, view.coordinator_key, own)
+    row.add(right(percent(view.traffic.get(COORDINATOR)), 5))
+    row.add(right(figures.size(own.rss) if own.pid else "-", 6)).add("  coordinator", "dim")
+    if own.metadata_offset is not None:
+        row.add(f", metadata offset {own.metadata_offset}", "dim")
+    return row.line()
+
+
+def _row_head(view: View, id: int, name: str, status: BrokerStatus | CoordinatorStatus) -> Row:
+    """The first columns of the row of a process: the cursor, its id and its state."""
+    assert view.snapshot is not None
+    symbol, state, style = state_of(status, view.snapshot.at_ms, view.symbols)
+    row = Row().add(view.symbols.cursor if view.selected == id else " ", "focus")
+    row.add(f"{name:<3}", "title" if view.selected == id else "")
+    return row.add(left(f"{symbol} {state.removesuffix(' ago')}", STATE), style)
+
+
+def _broker_row(view: View, broker: BrokerStatus, graph: int, *, has_process: bool) -> Line:
+    traffic = view.traffic[broker.id]
+    row = _row_head(view, broker.id, str(broker.id), broker)
+    if has_process:
+        row.add(right(percent(traffic) if broker.pid else "-", 5))
+        row.add(right(figures.size(broker.rss) if broker.pid else "-", 6))
+    if graph:
+        row.add(" ").extend(spark(list(traffic.bytes_in), traffic, graph - 1, view.symbols))
+    row.add(right(figures.short_rate(traffic.rate_in), 6))
+    row.add(right(figures.short_rate(traffic.rate_out), 6))
+    if has_process:
+        row.add(right(_percent_of(broker.disk_share), 6), _disk_style(broker.disk_share))
+    row.add(right(figures.size(broker.size), 6)).add(right(figures.count(broker.segments), 5))
+    row.add(right(str(broker.leads), 6))
+    row.add(right(figures.count(broker.max_lag), 7), "warn" if broker.max_lag else "")
+    return row.line()

@@ -1,0 +1,99 @@
+"""The event panel, which shows the last events with the newest at the bottom."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from kcluster.tui.view import View
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, Row, box, clean, cut, cut_partition, left, width_of
+from kcluster.wire.events import NO_BROKER, ClusterEvent
+
+FOLD_MS = 1_000
+"""Events of the same kind within this time share one line, which says how many there are. When a
+broker ends, for example, every ISR changes at once."""
+
+TAIL = 600
+"""The number of events that are considered for the panel."""
+
+FOLDED = frozenset(
+    {"isr", "election", "reassign", "role", "log", "segment", "retention", "compaction"}
+)
+
+FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned"})
+"""Further events that share a line, although others of their type do not."""
+
+COMMAND = "command"
+"""The type of events about what this TUI did itself."""
+
+SUBJECT, SUBJECT_NARROW = 21, 14
+"""The width of the column for what an event is about. The first fits `__consumer_offsets-11`."""
+
+STYLES = {
+    "chaos": "bad", "process": "warn", "broker": "warn", "election": "leader", "isr": "warn",
+    "segment": "dim", "retention": "dim", "compaction": "dim", "role": "dim", "log": "dim",
+    "reassign": "label", "group": "label", "topic": "label", "warning": "bad", COMMAND: "focus",
+}  # fmt: skip
+
+
+def command(seq: int, text: str, broker: int = NO_BROKER, at_ms: int | None = None) -> ClusterEvent:
+    """An event for an action of this TUI. `text` is the equivalent command."""
+    now_ns = time.time_ns()
+    at_ms = now_ns // 1_000_000 if at_ms is None else at_ms
+    return ClusterEvent(seq, at_ms, now_ns, -1, 0, COMMAND, "Command", text, broker=broker)
+
+
+def folded(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEvent, int]]:
+    """The last `wanted` lines, oldest first: (event, number of further events on its line)."""
+    lines: list[tuple[ClusterEvent, int]] = []
+    places: dict[str, int] = {}
+    tail = sorted(events[-TAIL:], key=lambda event: event.at_ms)
+    for event in tail[::-1]:
+        kind = event.event
+        place = places.get(kind, -1)
+        if place >= 0 and lines[place][0].at_ms - event.at_ms < FOLD_MS:
+            lines[place] = (event, lines[place][1] + 1)
+        elif len(lines) < wanted:
+            if event.type in FOLDED or kind in FOLDED_EVENTS:
+                places[kind] = len(lines)
+            lines.append((event, 0))
+    lines.reverse()
+    lines.sort(key=lambda line: line[0].at_ms)
+    return lines
+
+
+def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list[Line]:
+    inner = width - 2
+    lines = [line_of(view, event, inner, more) for event, more in folded(view.events(), height - 2)]
+    if not lines:
+        lines = [((" nothing yet", "dim"),)]
+    hint = f"v shows: {view.level}   e all events" if width >= 100 else f"v: {view.level}"
+    title = f"{view.symbols.cursor} events" if is_active else "events"
+    return box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
+
+
+def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
+    is_wide = width >= 90
+    style = STYLES.get(event.type, "")
+    row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
+    row.add(f"{event.type.upper():<11}", style)
+    subject = (
+        "this screen" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
+    )
+    if view.is_external and subject == "coordinator":
+        subject = "cluster"
+    after = f" +{more} more" if more else ""
+    text = clean(event.text)
+    if is_wide and event.process >= 0 and event.topic:
+        text += f"   by broker {event.process}"
+    # A long subject takes the room that the text does not need.
+    subject, usual = clean(subject), SUBJECT if is_wide else SUBJECT_NARROW
+    wide = max(usual, min(width_of(subject), width - row.width - 1 - width_of(text + after)))
+    if event.topic and event.partition >= 0:
+        subject = cut_partition(event.topic, event.partition, wide)
+    row.add(left(subject, wide) + " ")
+    row.add(cut(text, max(8, width - row.width - len(after)), view.symbols.more),
+            "cursor" if event.type == COMMAND else "")  # fmt: skip
+    row.add(after, "dim")
+    return row.line()

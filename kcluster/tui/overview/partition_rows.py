@@ -1,0 +1,99 @@
+"""The partitions of the Overview: which ones are shown, in which order, and which one is chosen."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kcluster.observe.snapshot import PartitionStatus
+from kcluster.tui.overview.history import STEP_MS
+from kcluster.tui.view import View, next_of
+
+NOISE = 100
+"""A replica in the ISR is always behind by a few records. Up to this number they do not change the
+order of the rows."""
+
+Key = tuple[str, int]
+
+
+class PartitionRows:
+    def __init__(self, view: View) -> None:
+        self.filter = ""
+        self.order = "lag"
+        self.cursor: Key | None = None
+        self._view = view
+        self._order: list[int] = []
+        """The place of each row in the snapshot's partitions."""
+        self._order_of: tuple[object, ...] = ()
+        self._rows: list[PartitionStatus] = []
+        self._rows_of: list[PartitionStatus] = []
+        """The partitions of the snapshot from which `_rows` are."""
+
+    def all(self) -> list[PartitionStatus]:
+        """The partitions that match the filter, in order. They are sorted at most once a second, so
+        that rows can be read."""
+        snapshot = self._view.snapshot
+        if snapshot is None:
+            return []
+        partitions = snapshot.partitions
+        order_of = (self.filter, self.order, len(partitions), snapshot.at_ms // STEP_MS)
+        is_new = order_of != self._order_of
+        if is_new:
+            order = _ORDERS[self.order]
+            chosen = [at for at, each in enumerate(partitions) if self._matches(each)]
+            self._order = sorted(chosen, key=lambda at: order(partitions[at]))
+            self._order_of = order_of
+        if is_new or partitions is not self._rows_of:
+            self._rows = [partitions[at] for at in self._order]
+            self._rows_of = partitions
+        return self._rows
+
+    def _matches(self, partition: PartitionStatus) -> bool:
+        if not self.filter:
+            return True
+        name = f"{partition.topic}-{partition.partition}".lower()
+        return all(word in name for word in self.filter.lower().split())
+
+    def chosen(self) -> PartitionStatus | None:
+        """The partition under the cursor."""
+        rows = self.all()
+        return rows[self.cursor_index()] if rows else None
+
+    def cursor_index(self) -> int:
+        """The position of the cursor in `all`; 0 when its partition is not there."""
+        places = (at for at, p in enumerate(self.all()) if (p.topic, p.partition) == self.cursor)
+        return 0 if self.cursor is None else next(places, 0)
+
+    def move(self, by: int) -> None:
+        if rows := self.all():
+            row = rows[max(0, min(len(rows) - 1, self.cursor_index() + by))]
+            self.cursor = row.topic, row.partition
+
+    def reorder(self) -> None:
+        self.order = next_of(list(_ORDERS), self.order)
+
+
+def worst_lag(partition: PartitionStatus) -> int:
+    """The largest lag of a replica. Up to NOISE records do not count for a replica in sync."""
+    return max(
+        (
+            replica.lag
+            for replica in partition.replicas
+            if replica.lag and (replica.role != "in-sync" or replica.lag >= NOISE)
+        ),
+        default=0,
+    )
+
+
+def _size(partition: PartitionStatus) -> int:
+    return max((replica.size or 0 for replica in partition.replicas), default=0)
+
+
+_ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {
+    "lag": lambda p: (
+        not p.is_offline, -worst_lag(p), not p.is_under_replicated, -_size(p).bit_length(), p.topic,
+        p.partition
+    ),
+    "name": lambda p: (p.topic, p.partition),
+    "size": lambda p: (-_size(p), p.topic, p.partition),
+}  # fmt: skip
+"""The sort key of each order, by its name."""

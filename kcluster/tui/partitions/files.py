@@ -1,0 +1,65 @@
+"""What the files of a cluster say about one partition: its history and its segments."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.observe.causes import History, explain
+from kcluster.observe.local_time import clock
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
+from kcluster.tui.page_sources import JournalSummary
+from kcluster.tui.partitions.log_history import NOTHING, LogHistory, log_history
+from kcluster.tui.partitions.segment_files import stored, table
+from kcluster.tui.widgets.lines import Line
+from kcluster.wire.events import ClusterEvent
+
+NOT_IN_HISTORY: Final = frozenset({"segment", "retention", "share"})
+"""Types of events that change nothing in the history. A busy partition has many of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionData:
+    history: History | None = None
+    logs: LogHistory = NOTHING
+    stopped: dict[int, ReplicaStatus] = field(default_factory=dict)
+    """The replicas of brokers that do not run, by broker."""
+    files: dict[int, list[Line]] = field(default_factory=dict)
+    """A table of segment files for each broker."""
+
+
+class PartitionFiles:
+    """Reads the files again and again, but the journal only when there is something new."""
+
+    def __init__(self, tp: TopicPartition) -> None:
+        self._tp = tp
+        self._journal = JournalSummary(
+            lambda events: (explain(events, tp, clock), log_history(events, *tp)), self._is_relevant
+        )
+
+    def find(
+        self, snapshot: ClusterSnapshot, partition: PartitionStatus, events: Iterable[ClusterEvent]
+    ) -> PartitionData:
+        """`events` are the last ones that the TUI has. The journal is read when one of them is
+        about the partition and has not been read yet."""
+        history, logs = self._journal.get(Path(snapshot.directory) / "logs", events)
+        places = {broker.id: Path(broker.data_dir) for broker in snapshot.brokers}
+        stopped, files = {}, {}
+        for replica in partition.replicas:
+            id, log_end = replica.broker, replica.log_end
+            if id not in places:
+                continue
+            if replica.role == "down":
+                stopped[id] = stored(replica, places[id], self._tp)
+                log_end = stopped[id].log_end
+            compacted = logs.compacted.get(id)
+            compacted_end = compacted.end if compacted is not None else 0
+            files[id] = list(table(places[id] / str(self._tp), log_end, compacted_end))
+        return PartitionData(history, logs, stopped, files)
+
+    def _is_relevant(self, event: ClusterEvent) -> bool:
+        is_about = event.topic == self._tp.topic and event.partition in (-1, self._tp.partition)
+        return is_about and event.type not in NOT_IN_HISTORY

@@ -1,0 +1,413 @@
+"""Draws the logs of a partition to scale: a row for each replica, along one axis of offsets.
+
+    WHOLE LOG        the segments, from the log start offset to the end
+    NEWEST RECORDS   the end enlarged: where each replica ends, and what consumers can read
+
+The first picture shows what is large: segments, deleted and compacted records, a replica that lacks
+a large part. The second one shows what is too small for it, such as a lag of three records at
+offset 2,000,000.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Final
+
+import msgspec
+
+from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from kcluster.tui.partitions.log_history import NOTHING, Cut, LogHistory
+from kcluster.tui.partitions.offset_axis import Axis, newest_axis, whole_axis
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import EMPTY, Line, Row, cut, fit, left, right, width_of
+from kcluster.tui.widgets.symbols import ASCII, Symbols, block
+
+LABEL: Final = 20
+"""The width of the first column, which has the names of the rows."""
+
+NUMBER, SHORT_NUMBER = 12, 7
+"""The widths of the two columns behind the bars."""
+
+LONG_ID: Final = 100
+"""From this id on, the word "broker" would leave no room for the role."""
+
+BAR_MIN: Final = 10
+
+DELETED_SHARE: Final = 4
+"""Deleted records take up to one part in this many of the first picture."""
+
+VISIBLE_SHARE: Final = 10
+"""A difference that is larger than one part in this many of the whole log is visible in the first
+picture, so the second one need not show it."""
+
+CUT_CELLS: Final = 4
+"""The second picture shows records that are not in the leader's log, and those that a replica has
+removed for that reason, as long as they take this many columns there."""
+
+ROLES: Final = {
+    "leader": ("leader", "leader"), "in-sync": ("in sync", ""), "behind": ("not in ISR", "warn"),
+    "offline": ("log failed", "bad"), "down": ("down", "bad"),
+}  # fmt: skip
+"""The text and the style for each role of a replica."""
+
+
+class Kind(Enum):
+    """What a cell of a bar shows."""
+
+    NOTHING = auto()
+    RECORDS = auto()
+    SEGMENT_END = auto()
+    """Records, the last ones of a segment."""
+    COMPACTED = auto()
+    HELD_BACK = auto()
+    """Records between the last stable offset and the high watermark."""
+    UNCOMMITTED = auto()
+    """Records above the high watermark."""
+    DELETED = auto()
+    DIFFERENT = auto()
+    """Records that the leader does not have."""
+
+
+STYLES: Final = {
+    Kind.NOTHING: "", Kind.RECORDS: "bar", Kind.SEGMENT_END: "bar", Kind.COMPACTED: "bar",
+    Kind.HELD_BACK: "warn", Kind.UNCOMMITTED: "graph", Kind.DELETED: "dim", Kind.DIFFERENT: "bad",
+}  # fmt: skip
+
+SEGMENT_ENDS: Final = {Kind.RECORDS: Kind.SEGMENT_END, Kind.COMPACTED: Kind.NOTHING}
+"""What the last cell of a segment shows."""
+
+LEGEND: Final = {
+    Kind.SEGMENT_END: "segments",
+    Kind.COMPACTED: "compacted",
+    Kind.HELD_BACK: "open transaction",
+    Kind.UNCOMMITTED: "not committed",
+    Kind.DELETED: "deleted",
+    Kind.DIFFERENT: "not in the leader's log",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Fills:
+    """The characters of the picture."""
+
+    cells: Mapping[Kind, str]
+    heights: str
+    """For compacted records, by the share that is left."""
+    line: str
+    """Leads to a mark, and `line_end` ends below the last record before it."""
+    line_end: str
+    tick: str
+    before: str
+    """Points to what lies before the picture."""
+
+
+UNICODE_FILLS: Final = Fills(
+    {Kind.NOTHING: " ", Kind.RECORDS: "█", Kind.SEGMENT_END: "▉", Kind.HELD_BACK: "▒",
+     Kind.UNCOMMITTED: "░", Kind.DELETED: "·", Kind.DIFFERENT: "✗"},
+    "▁▂▃▄▅▆▇", "─", "┘", "╷", "←",
+)  # fmt: skip
+ASCII_FILLS: Final = Fills(
+    {Kind.NOTHING: " ", Kind.RECORDS: "#", Kind.SEGMENT_END: "|", Kind.HELD_BACK: "t",
+     Kind.UNCOMMITTED: "u", Kind.DELETED: "~", Kind.DIFFERENT: "X"},
+    "_.:-=+*", "-", "^", "'", "<",
+)  # fmt: skip
+
+
+def partition_picture(
+    partition: PartitionStatus,
+    width: int,
+    height: int,
+    symbols: Symbols,
+    history: LogHistory = NOTHING,
+    *,
+    states: Mapping[int, str] | None = None,
+    newest: int = 0,
+    has_segments: bool = True,
+) -> list[Line]:
+    """At most `height` lines of up to `width` cells. `states` has the states of the brokers. The
+    second picture shows at least `newest` records, so that its scale can stay the same while lags
+    change. `has_segments` says whether the source of the snapshot knows segments."""
+    drawing = _Drawing(partition, width, symbols, history, states or {}, newest)
+    upper, lower = drawing.whole_log(has_segments=has_segments), drawing.newest_records()
+    lower += drawing.legend(width)
+    if len(upper) + len(lower) > height:
+        return lower[:height]
+    return [*upper, EMPTY, *lower] if len(upper) + len(lower) < height else [*upper, *lower]
+
+
+def unequal_records(
+    partition: PartitionStatus, width: int, symbols: Symbols, history: LogHistory = NOTHING
+) -> int:
+    """The number of records at the end of the log that not all replicas have, or not all consumers
+    can read yet. Differences that the picture of the whole log shows do not count."""
+    return _Drawing(partition, width, symbols, history, {}, 0).unequal_records()
+
+
+class _Drawing:
+    """Both pictures of a partition, with what they have in common."""
+
+    def __init__(
+        self,
+        partition: PartitionStatus,
+        width: int,
+        symbols: Symbols,
+        history: LogHistory,
+        states: Mapping[int, str],
+        newest: int,
+    ) -> None:
+        self._history = history
+        self._states = states
+        self._fills = ASCII_FILLS if symbols is ASCII else UNICODE_FILLS
+        self._replicas = replicas = at_the_same_time(partition)
+        ends = [each.log_end for each in replicas if each.log_end is not None]
+        self._end = max(ends, default=0)
+        self._leader_end = next(
+            (r.log_end for r in replicas if r.role == "leader" and r.log_end is not None), self._end
+        )
+        self._start = min((r.log_start for r in replicas if r.log_start is not None), default=0)
+        self._high_watermark = max((r.high_watermark or 0 for r in replicas), default=0)
+        for replica in replicas:
+            if replica.role == "leader" and replica.high_watermark is not None:
+                self._high_watermark = replica.high_watermark
+        self._stable = self._high_watermark
+        if partition.last_stable_offset is not None:
+            self._stable = min(self._stable, partition.last_stable_offset)
+        self._shown: set[Kind] = set()
+        """Collects what was drawn, for the legend."""
+        self._width = max(BAR_MIN, width - LABEL - NUMBER - SHORT_NUMBER - 3)
+        self._whole = whole_axis(self._start, self._end, self._width, DELETED_SHARE)
+        self._newest = newest_axis(self._end, self._width, max(newest, self.unequal_records()))
+
+    def unequal_records(self) -> int:
+        visible = max(self._width, (self._end - self._start) // VISIBLE_SHARE)
+        offsets = [each.log_end for each in self._replicas if each.log_end is not None]
+        found = [self._end - each for each in (*offsets, self._high_watermark, self._stable)]
+        found = [each for each in found if each <= visible]
+        found.append(self._end - self._leader_end)
+        for first, end in self._differences():
+            if self._end - first <= (end - first) * self._width // CUT_CELLS:
+                found.append(self._end - first)
+        return max(found, default=0)
+
+    def _differences(self) -> Iterator[tuple[int, int]]:
+        """The bounds of records that replicas have or had in place of those of the leader."""
+        for each in self._history.cuts.values():
+            yield each.first, each.end
+        for replica in self._replicas:
+            first = self._different(replica)
+            if first is not None and first < (replica.log_end or 0):
+                yield first, replica.log_end or 0
+
+    # --- the two pictures -----------------------------------------------------------------
+
+    def whole_log(self, *, has_segments: bool) -> list[Line]:
+        axis = self._whole
+        has_sizes = has_segments or any(each.size is not None for each in self._replicas)
+        head = "SEGMENTS" if has_segments else "RECORDS", "SIZE" if has_sizes else ""
+        lines = [self._ruler("WHOLE LOG", axis, head)]
+        for replica in self._replicas:
+            if replica.log_end is None:
+                count = figures.NONE
+            elif has_segments:
+                count = f"{len(replica.segments):,}"
+            else:
+                count = figures.count(max(0, replica.log_end - self._start))
+            size = figures.size(replica.size) if has_sizes else ""
+            lines.append(self._replica(replica, axis, (count, size)))
+            removed = self._history.cuts.get(replica.broker)
+            if removed is not None and removed.first < self._newest.first:
+                lines += self._cut(removed, axis)
+        if self._start:
+            lines.append(self._mark("log start", self._start, axis, ("", f"{self._start:,}")))
+        lines += [
+            self._mark(name, offset, axis, ("", f"{offset:,}"))
+            for name, offset in self._readable()
+            if offset < self._newest.first
+        ]
+        return lines
+
+    def newest_records(self) -> list[Line]:
+        axis = self._newest
+        lines = [self._ruler("NEWEST RECORDS", axis, ("LOG END", "LAG"))]
+        for replica in self._replicas:
+            end = f"{replica.log_end:,}" if replica.log_end is not None else figures.NONE
+            lines.append(self._replica(replica, axis, (end, figures.count(self._lag(replica)))))
+            removed = self._history.cuts.get(replica.broker)
+            if removed is not None and removed.first >= axis.first:
+                lines += self._cut(removed, axis)
+        for name, offset in self._readable():
+            if offset >= axis.first:
+                lag = figures.count(max(0, self._leader_end - offset))
+                lines.append(self._mark(name, offset, axis, (f"{offset:,}", lag)))
+        return lines
+
+    def _lag(self, replica: ReplicaStatus) -> int | None:
+        """The number of records of the leader that the replica lacks. Different records at the same
+        offsets do not count."""
+        different = self._different(replica)
+        if replica.lag is None or different is None:
+            return replica.lag
+        return max(replica.lag, self._leader_end - different)
+
+    def _different(self, replica: ReplicaStatus) -> int | None:
+        """The offset from which on the records of the replica are not those of the leader."""
+        if replica.role in ("leader", "in-sync"):
+            return None
+        return self._history.different.get(replica.broker)
+
+    def _readable(self) -> list[tuple[str, int]]:
+        """Up to where consumers can read."""
+        found = [("high watermark", self._high_watermark)]
+        if self._stable < self._high_watermark:
+            found.append(("last stable offset", self._stable))
+        return found
+
+    def legend(self, width: int) -> list[Line]:
+        """Explains the characters that were drawn."""
+        cells = self._fills.cells
+        items = []
+        if self._newest.record_cells > 1 and Kind.RECORDS in self._shown:
+            sample = cells[Kind.RECORDS] * (self._newest.record_cells - 1)
+            items.append((sample, Kind.RECORDS, "record"))
+        for kind, text in LEGEND.items():
+            if kind is Kind.COMPACTED and kind in self._shown:
+                items.append((self._fills.heights[0], kind, f"{text}{self._left_over()}"))
+            elif kind in self._shown:
+                beside = cells[Kind.RECORDS] if kind is Kind.SEGMENT_END else ""
+                items.append((beside + cells[kind] + beside, kind, text))
+        lines, row = [], Row().add(" ")
+        for sample, kind, text in items:
+            if row.width + width_of(sample) + 1 + len(text) > width:
+                lines.append(row.line())
+                row = Row().add(" ")
+            row.add(sample, STYLES[kind]).add(f" {text}   ", "dim")
+        return [fit(line, width) for line in (*lines, row.line())] if items else []
+
+    def _left_over(self) -> str:
+        """How many records compaction has left, in the log of the leader if that is known."""
+        for replica in sorted(self._replicas, key=lambda each: each.role != "leader"):
+            found = self._history.compacted.get(replica.broker)
+            span = found.end - (replica.log_start or 0) if found is not None else 0
+            if found is not None and span > 0:
+                return f": {min(found.records, span):,} of {span:,} records are left"
+        return ""
+
+    # --- rows -----------------------------------------------------------------------------
+
+    def _row(self, name: str, style: str) -> Row:
+        return Row().add(" ").add(left(name, LABEL), style)
+
+    def _end_of_row(self, row: Row, numbers: tuple[str, str], style: str = "") -> Line:
+        row.gap(1 + LABEL + self._width)
+        first = "" if not numbers[0] else right(numbers[0], NUMBER)
+        rest = 2 + NUMBER + SHORT_NUMBER - width_of(first)
+        return row.add(" " + first, style).add(right(numbers[1], rest - 1), style).line()
+
+    def _ruler(self, title: str, axis: Axis, columns: tuple[str, str]) -> Line:
+        """The title, and round offsets above the columns where they begin."""
+        row = self._row(title, "title")
+        for column, text in axis.ticks(self._end, with_first=axis is self._newest):
+            row.gap(1 + LABEL + column).add(self._fills.tick + text, "dim")
+        return self._end_of_row(row, columns, "dim")
+
+    def _replica(self, replica: ReplicaStatus, axis: Axis, numbers: tuple[str, str]) -> Line:
+        role, style = ROLES[replica.role]
+        if replica.role == "down" and self._states.get(replica.broker, "running") != "running":
+            role = self._states[replica.broker]
+        is_long = any(each.broker >= LONG_ID for each in self._replicas)
+        name = f"{'B' if is_long else 'broker '}{replica.broker} "
+        row = Row().add(" ").add(name, "title").add(left(role, LABEL - len(name)), style)
+        return self._end_of_row(row.extend(self._bar(replica, axis)), numbers)
+
+    def _mark(self, name: str, offset: int, axis: Axis, numbers: tuple[str, str]) -> Line:
+        """A line that ends below the last record before the offset."""
+        row = self._row(name, "label")
+        last = axis.columns_before(offset) - (2 if axis.record_cells > 1 else 1)
+        if last >= 0:
+            row.add(self._fills.line * last, "dim").add(self._fills.line_end, "label")
+        return self._end_of_row(row, numbers)
+
+    def _cut(self, removed: Cut, axis: Axis) -> list[Line]:
+        """The row below a replica that has removed records. Nothing if they are too few to see."""
+        first, end = axis.columns_before(removed.first), axis.columns_before(removed.end)
+        if end == first:
+            return []
+        self._shown.add(Kind.DIFFERENT)
+        row = self._row("  truncated", "bad").gap(1 + LABEL + first)
+        row.add(self._fills.cells[Kind.DIFFERENT] * (end - first), "bad")
+        return [self._end_of_row(row, ("", f"removed {removed.end - removed.first:,}"), "bad")]
+
+    # --- bars -----------------------------------------------------------------------------
+
+    def _bar(self, replica: ReplicaStatus, axis: Axis) -> Line:
+        if replica.log_end is None:
+            return ((cut("its position is not known", axis.width), "dim"),)
+        if not self._end:
+            return ((cut("no records yet", axis.width), "dim"),)
+        if replica.log_end <= axis.first:
+            return ((cut(f"{self._fills.before} ends before this part", axis.width), "dim"),)
+        is_down = replica.role in ("down", "offline")
+        ends = {axis.columns_before(base) - 1 for base, _ in replica.segments[1:]}
+        row, column = Row(), 0
+        for kind, offset in self._parts(replica):
+            end = axis.columns_before(offset)
+            if end <= column:
+                continue
+            self._shown.add(kind)
+            cells = [self._cell(replica, kind)] * (end - column)
+            if axis.record_cells > 1:
+                cells[axis.record_cells - 1 :: axis.record_cells] = " " * (
+                    len(cells) // axis.record_cells
+                )
+            elif kind in SEGMENT_ENDS:
+                for each in ends.intersection(range(column, end)):
+                    cells[each - column] = self._fills.cells[SEGMENT_ENDS[kind]]
+                    self._shown.add(SEGMENT_ENDS[kind])
+            style = "dim" if is_down and kind is not Kind.DIFFERENT else STYLES[kind]
+            row.add("".join(cells), style)
+            column = end
+        return row.line()
+
+    def _parts(self, replica: ReplicaStatus) -> Iterator[tuple[Kind, int]]:
+        """What the log of a replica consists of: each kind, and the offset where it ends. A part
+        may end before the one that precedes it; then there is none of it."""
+        assert replica.log_end is not None
+        different = self._different(replica)
+        same = replica.log_end if different is None else min(different, replica.log_end)
+        compacted = self._history.compacted.get(replica.broker)
+        yield Kind.DELETED, self._start if replica.log_start is None else replica.log_start
+        if compacted is not None:
+            yield Kind.COMPACTED, min(same, self._stable, compacted.end)
+        yield Kind.RECORDS, min(same, self._stable)
+        yield Kind.HELD_BACK, min(same, self._high_watermark)
+        yield Kind.UNCOMMITTED, same
+        yield Kind.DIFFERENT, replica.log_end
+
+    def _cell(self, replica: ReplicaStatus, kind: Kind) -> str:
+        if kind is not Kind.COMPACTED:
+            return self._fills.cells[kind]
+        compacted = self._history.compacted[replica.broker]
+        span = compacted.end - (replica.log_start or 0)
+        return block(self._fills.heights, compacted.records / span)
+
+
+def at_the_same_time(partition: PartitionStatus) -> Sequence[ReplicaStatus]:
+    """The replicas as they were when the leader reported its state. Followers report theirs at
+    other times, so a busy partition would seem to have lags that it does not have. A follower in
+    the ISR has all records below the high watermark, and none that the leader does not have."""
+    leader = next((each for each in partition.replicas if each.role == "leader"), None)
+    if leader is None or leader.log_end is None or leader.high_watermark is None:
+        return partition.replicas
+    found = []
+    for replica in partition.replicas:
+        log_end = replica.log_end
+        if log_end is None:
+            found.append(replica)
+            continue
+        if replica.role == "in-sync":
+            log_end = min(max(log_end, leader.high_watermark), leader.log_end)
+        lag = max(0, leader.log_end - log_end)
+        found.append(msgspec.structs.replace(replica, log_end=log_end, lag=lag))
+    return found

@@ -1,0 +1,94 @@
+"""The segment files of a replica: a table of them, and the log of a broker that does not run."""
+
+from __future__ import annotations
+
+import functools
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition
+from kcluster.core.log.segment import LOG
+from kcluster.errors import RemoteProtocolError
+from kcluster.observe.snapshot import ReplicaStatus
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, Row, right
+from kcluster.wire.records import batches
+
+FILES_MAX: Final = 200
+"""The table has at most this many segments of a replica, the newest ones."""
+
+READ_MAX: Final = 16 << 20
+"""An active segment of more bytes is not read, because that would take too long."""
+
+
+def table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Iterator[Line]:
+    """The segments in a directory, oldest first. Below `compacted_end`, the number of records is
+    not known, because it does not follow from the offsets."""
+    head = f"    {'BASE OFFSET':>20}{'RECORDS':>12}{'LOG':>8}{'INDEX':>8}{'TIME':>8}{'AGE':>6}"
+    yield ((head, "dim"),)
+    logs = _logs(directory)
+    if not logs:
+        yield (("    no files", "dim"),)
+        return
+    if len(logs) > FILES_MAX:
+        yield ((f"    {len(logs) - FILES_MAX:,} older segments", "dim"),)
+    ends = [*(int(log.stem) for log in logs[1:]), log_end]
+    for log, end in list(zip(logs, ends, strict=True))[-FILES_MAX:]:
+        base = int(log.stem)
+        try:
+            found = log.stat()
+        except OSError:
+            continue  # retention has deleted it in the meantime
+        records = "-" if end is None else f"{max(0, end - base):,}"
+        row = Row().add(f"    {base:>20}")
+        row.add(right("compacted" if base < compacted_end else records, 12))
+        row.add(right(figures.size(found.st_size), 8))
+        for suffix in (".index", ".timeindex"):
+            row.add(right(figures.size(_bytes_of(log.with_suffix(suffix))), 8))
+        row.add(right(figures.age(int((time.time() - found.st_mtime) * 1000)), 6))
+        yield row.add("  active" if log == logs[-1] else "", "active").line()
+
+
+def _logs(directory: Path) -> list[Path]:
+    return sorted(each for each in directory.glob(f"*{LOG}") if each.stem.isdecimal())
+
+
+def _bytes_of(path: Path) -> int | None:
+    try:
+        return path.stat().st_size
+    except OSError:
+        return None
+
+
+def stored(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> ReplicaStatus:
+    """The state of a replica whose broker does not run, from its files. What the broker reported
+    last may be older, or missing. `directory` is that of the broker."""
+    logs = _logs(directory / str(tp))
+    segments = [(int(log.stem), size) for log in logs if (size := _bytes_of(log)) is not None]
+    if not segments or segments[-1][1] > READ_MAX:
+        return replica
+    base, size = segments[-1]
+    return msgspec.structs.replace(
+        replica,
+        log_start=max(segments[0][0], replica.log_start or 0),
+        log_end=_end_of(directory / str(tp) / f"{base:020d}{LOG}", size),
+        size=sum(size for _, size in segments),
+        segments=segments,
+    )
+
+
+@functools.lru_cache(maxsize=64)
+def _end_of(log: Path, size: int) -> int:
+    """The offset behind the last whole batch in the first `size` bytes."""
+    end = int(log.stem)
+    try:
+        with log.open("rb") as file:
+            for _, header in batches(file.read(size)):
+                end = header.last_offset + 1
+    except (OSError, RemoteProtocolError):
+        pass  # what comes after the last valid batch does not count
+    return end

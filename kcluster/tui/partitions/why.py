@@ -1,0 +1,93 @@
+"""Why a partition has its leader and its ISR, as `kcluster why` says it, for the TUI."""
+
+from __future__ import annotations
+
+import textwrap
+
+from kcluster.basics.command_hints import typed
+from kcluster.basics.model import NO_LEADER, counted
+from kcluster.observe.causes import SOURCES, Change, History
+from kcluster.observe.local_time import clock
+from kcluster.observe.snapshot import PartitionStatus
+from kcluster.tui.widgets.lines import Line, clean
+
+WIDTH_MIN = 30
+
+CHANGES_MAX = 200
+"""The page has at most this many changes, the newest ones."""
+
+STYLES = {
+    "leader": "leader", "isr": "warn", "truncated": "bad", "lost": "bad", "offline": "bad",
+    "deleted": "bad", "gap": "dim", "created": "label", "reassign": "label",
+}  # fmt: skip
+"""The style of each kind of change. Other kinds are consequences of the change before."""
+
+
+def leader_text(partition: PartitionStatus, history: History | None) -> str:
+    """Return a sentence that says which broker leads the partition, since when, and why."""
+    leader = partition.leader
+    text = "no broker leads" if leader == NO_LEADER else f"broker {leader} leads"
+    changes = history.changes if history is not None else []
+    last = next((each for each in reversed(changes) if each.kind in ("leader", "created")), None)
+    if last is None:
+        return text
+    if last.kind == "leader":
+        if last.leader != leader:
+            return text
+        text += f" since {clock(last.at_ms)}"
+        if how := _how_elected(history, last):
+            text += f", {how}"
+        text = ": ".join([text, *last.causes])
+        order = [replica.broker for replica in partition.replicas]
+        if not how and order and leader in order[1:]:
+            replicas = ", ".join(map(str, order))
+            text += f". Broker {leader} was the first in-sync replica in the order {replicas}"
+        return text
+    text += f" since the topic was created at {clock(last.at_ms)}"
+    if partition.replicas and partition.replicas[0].broker == leader:
+        text += ": it is the preferred leader, the first of the replicas"
+    return text
+
+
+def _how_elected(history: History | None, change: Change) -> str:
+    """For example "elected from the ELR"; empty for an ordinary election."""
+    for each in history.leaderships if history is not None else []:
+        if each.leader_epoch == change.leader_epoch and each.at_ms >= change.at_ms:
+            return SOURCES.get(each.source, "")
+    return ""
+
+
+def change_rows(history: History | None, width: int) -> list[Line]:
+    """The changes with their causes, the newest first."""
+    if history is None or not history.changes:
+        return [((" no changes are stored", "dim"),)]
+    newest = history.changes[-CHANGES_MAX:]
+    rows = [row for change in reversed(newest) for row in _rows(change, width)]
+    if earlier := len(history.changes) - len(newest):
+        name = clean(f"{history.topic}-{history.partition}")
+        text = f"{counted(earlier, 'earlier change')}: {typed(f'kcluster why {name}')}"
+        return [*rows, ((f" {text}", "dim"),)]
+    if not history.is_whole:
+        begins = clock(history.journal_begins_ms)
+        text = f"the stored events of partitions begin at {begins}; earlier changes are not known"
+        rows += [((f" {line}", "dim"),) for line in wrapped(text, width - 1)]
+        rows += [row for end in reversed(history.earlier_ends) for row in _rows(end, width)]
+    return rows
+
+
+def _rows(change: Change, width: int) -> list[Line]:
+    """The change and its causes, in as many rows as needed."""
+    at = f" {clock(change.at_ms)}  "
+    texts = wrapped(clean(str(change)), width - len(at))
+    rest = len(clean(change.text))
+    rows: list[Line] = []
+    for text in texts:
+        head, tail = text[:rest], text[rest:]
+        rest = max(0, rest - len(text) - 1)
+        rows.append(((at, "dim"), (head, STYLES.get(change.kind, "")), (tail, "")))
+        at = " " * len(at)
+    return rows
+
+
+def wrapped(text: str, width: int) -> list[str]:
+    return textwrap.wrap(text, max(WIDTH_MIN, width), break_on_hyphens=False) or [""]

@@ -1,0 +1,31 @@
+"""Adds the JSON of keys and values with a schema to the records that the TUI has read."""
+
+from __future__ import annotations
+
+from kcluster.registry.client import RegistryClient
+from kcluster.registry.values import SearchDecoder, Undecodable, Values
+from kcluster.tui.records.reading import Seen
+
+
+class Decoding:
+    """It may wait for the registry, so only background threads call it. Each page has its own,
+    because an id may mean another schema after a snapshot was restored."""
+
+    def __init__(self, client: RegistryClient) -> None:
+        self._values = Values(client)
+
+    def for_search(self) -> SearchDecoder:
+        return SearchDecoder(self._values)
+
+    def __call__(self, seen: Seen) -> None:
+        """`seen` has the whole record."""
+        record = seen.record
+        for part, content in (("key", record.key), ("value", record.value)):
+            try:
+                found = self._values.decode(content, record.headers, is_key=part == "key")
+            except Undecodable as problem:
+                seen.problem = f"the {part} is shown as it is stored: {problem}"
+                continue
+            if found is not None:
+                seen.decoded[part] = found.json()
+                seen.schemas += (f"{part}: {found.schema.type}, id {found.id}",)

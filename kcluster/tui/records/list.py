@@ -1,0 +1,269 @@
+"""What the pages Records and Matches share: their columns, and the thread that reads."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from kcluster.client.admin import Admin
+from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
+from kcluster.errors import ErrorCode
+from kcluster.observe.snapshot import PartitionStatus
+from kcluster.tui.keys import Key
+from kcluster.tui.list_page import ListPage
+from kcluster.tui.page import Host
+from kcluster.tui.pages.record import copy, decoding
+from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, Part, Seen, marker_text, read_ranges
+from kcluster.tui.records.text import (
+    FORMAT_NAMES,
+    FORMATS,
+    headers_in_one_line,
+    in_one_line,
+    key_and_value,
+)
+from kcluster.tui.records.window import Extent, Read, extents
+from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.lines import Line, Row, left, width_of
+from kcluster.wire.record_search import Search
+
+WAIT_S: Final = 1.0
+"""How long the thread waits at once for something to read."""
+
+READ_MS: Final = 10_000
+
+KEY_MIN, KEY_MAX, HEADERS_MAX = 4, 80, 80
+"""The columns of keys and headers are as wide as their contents, within these bounds."""
+KEY_NARROW, HEADERS_NARROW = 20, 28
+"""Keys and headers may each take a quarter of a line, and on a narrow screen this width."""
+
+OFFSET_MIN: Final = 6
+"""The smallest width of the column of offsets."""
+
+WIDE: Final = 100
+"""Rows of this width have a column for headers, and times with milliseconds."""
+
+DAY_MS: Final = 86_400_000
+
+DENIED: Final = "the user lacks the right READ on this topic"
+
+FORMAT = Key("f", "format", "f", "format", "show contents as text, JSON or bytes")
+COPY = Key("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
+
+
+class RecordList(ListPage[Seen]):
+    every_s = 0.01
+
+    def __init__(self, host: Host, topic: str, partition: int | None) -> None:
+        """`partition`: None for all partitions."""
+        super().__init__(host)
+        self._topic = topic
+        self._partition = partition
+        self._topic_id = ""
+        self._format = FORMATS[0]
+        self._indexes: list[int] = []
+        """The partitions that the page is about. `_logs` has those whose leaders answer."""
+        self._logs: Mapping[int, Extent] = {}
+        self._offset_width = OFFSET_MIN
+        self._search: Search | None = None
+        self._decode = decoding(host)
+        self._has_noted = False
+        """Whether the page has said why a record is not decoded."""
+        self._has_begun = False
+        self._key_width, self._headers_width = KEY_MIN, 0
+        """The widths only grow, so that the columns do not move while records arrive."""
+        self._next: Read | None = None
+        """What the thread reads next."""
+        self._is_reading = False
+        self._is_denied = False
+        """The user may not read the topic. The page does not ask again, since brokers log that."""
+        self._old_format = ""
+        """A sentence about records that cannot be read; empty until the page has met some."""
+        self._bell = threading.Event()
+        """Wakes the thread."""
+        self._of_thread = threading.local()
+        """Each thread has an Admin of its own, because a new one may begin before the old ends."""
+
+    # --- what a page defines --------------------------------------------------------------
+
+    def _begin(self) -> None:
+        """Begin with the first logs of a topic, or of a new topic with the same name."""
+        raise NotImplementedError
+
+    def _took_logs(self) -> None:
+        """`_logs` is that of a new snapshot."""
+
+    def _next_read(self) -> Read | None:
+        """What to read now, if anything."""
+        raise NotImplementedError
+
+    def _took(self, read: Read, parts: Sequence[Part]) -> bool:
+        """Take over what was read. False when nothing should be read before the next snapshot."""
+        raise NotImplementedError
+
+    # --- data -----------------------------------------------------------------------------
+
+    def update(self) -> None:
+        snapshot = self.view.snapshot
+        if snapshot is None:
+            return
+        own = [each for each in snapshot.partitions if each.topic == self._topic]
+        if own and own[0].topic_id != self._topic_id:
+            self._topic_id, self._has_begun = own[0].topic_id, False
+        logs = extents(snapshot, self._topic)
+        if self._partition is not None:
+            logs = {index: log for index, log in logs.items() if index == self._partition}
+        self._logs = logs
+        self._indexes = [
+            each.partition for each in own if self._partition in (None, each.partition)
+        ]
+        self._offset_width = max([OFFSET_MIN, *(len(str(log.log_end)) for log in logs.values())])
+        if logs and not self._has_begun:
+            self._has_begun = True
+            self._begin()
+        self._took_logs()
+        self._plan()
+
+    def _plan(self) -> None:
+        """Have the thread read what is missing."""
+        if not (self._is_reading or self._is_denied) and self._next is None and self._logs:
+            self._next = self._next_read()
+            if self._next is not None:
+                self._bell.set()
+
+    def fetch(self) -> tuple[Read, list[Part]] | None:
+        self._bell.wait(WAIT_S)
+        self._bell.clear()
+        self._is_reading, read, self._next = True, self._next, None
+        try:
+            if read is None:
+                return None
+            reading = read_ranges(
+                self._topic, read.ranges, search=self._search, decode=self._decode
+            )
+            parts = self._admin().do(reading, READ_MS)
+            errors = {part.error for part in parts}
+            if ErrorCode.TOPIC_AUTHORIZATION_FAILED in errors:
+                self._is_denied = True
+            elif ErrorCode.BROKER_NOT_AVAILABLE in errors and self.view.is_external:
+                self._admin().cluster()  # A broker that was down before has an address again.
+            return read, parts
+        finally:
+            self._is_reading = False
+
+    def _admin(self) -> Admin:
+        own = self._of_thread
+        if not hasattr(own, "admin"):
+            own.admin = self.view.admin()
+        admin: Admin = own.admin
+        return admin
+
+    def fetched(self, found: tuple[Read, list[Part]] | None) -> None:
+        if found is None:
+            return
+        old = [part.range.partition for part in found[1] if part.error is OLD_FORMAT]
+        if old and not self._old_format:
+            self._old_format = f"partition {old[0]} has {OLD_FORMAT_TEXT}"
+            self.view.show_note(self._old_format, "warn")
+        line = self._place(self.rows()) - self._first
+        if self._took(*found):
+            rows = [row for part in found[1] for row in part.rows]
+            self._widen(rows)
+            if not self._has_noted and (odd := next((row for row in rows if row.problem), None)):
+                self._has_noted = True
+                self.view.show_note(f"offset {odd.offset}: {odd.problem}", "warn")
+            # The row under the cursor stays in its line when rows are added above it.
+            self._first = max(0, self._place(self.rows()) - line)
+            self._plan()
+
+    def _widen(self, rows: Iterable[Seen]) -> None:
+        for row in rows:
+            if row.state != MARKER and self._key_width < KEY_MAX:
+                self._key_width = max(self._key_width, min(KEY_MAX, width_of(self._key(row))))
+            if row.record.headers and self._headers_width < HEADERS_MAX and row.state != MARKER:
+                headers = headers_in_one_line(row, self._format, HEADERS_MAX)
+                wide = max(len("HEADERS"), self._headers_width, width_of(headers))
+                self._headers_width = min(HEADERS_MAX, wide)
+
+    def end_fetch(self) -> None:
+        if hasattr(self._of_thread, "admin"):
+            self._of_thread.admin.close()
+            del self._of_thread.admin
+
+    # --- rows -----------------------------------------------------------------------------
+
+    def key_of(self, row: Seen) -> tuple[int, int]:
+        return row.partition, row.offset
+
+    def _widths(self, width: int) -> tuple[int, int]:
+        """The widths of the columns for keys and for headers; the second may be 0."""
+        headers = min(self._headers_width, max(HEADERS_NARROW, width // 4)) if width >= WIDE else 0
+        return min(self._key_width, max(KEY_NARROW, width // 4)), headers
+
+    def head(self, width: int) -> Line:
+        row = Row().add(f"{'PART':>4}{'OFFSET':>{self._offset_width + 1}}  ", "dim")
+        row.add(left("TIME", _time_width(width)) + "  ", "dim")
+        key_width, headers_width = self._widths(width)
+        row.add(left("KEY", key_width) + "  ", "dim")
+        if headers_width:
+            row.add(left("HEADERS", headers_width) + "  ", "dim")
+        return row.add("VALUE", "dim").line()
+
+    def line(self, row: Seen, width: int) -> Line:
+        record, form = row.record, self._format
+        style = "dim" if row.state in (ABORTED, MARKER) else ""
+        line = Row().add(f"{row.partition:>4}", "label")
+        line.add(f"{row.offset:>{self._offset_width + 1}}  ", style)
+        line.add(left(self._time(record.timestamp, width), _time_width(width)) + "  ", "dim")
+        if row.state == MARKER:
+            return line.add(marker_text(row), "dim").line()
+        key_width, headers_width = self._widths(width)
+        line.add(left(self._key(row), key_width) + "  ", style)
+        if headers_width:
+            headers = headers_in_one_line(row, form, headers_width)
+            line.add(left(headers, headers_width) + "  ", "dim")
+        if row.state:
+            line.add(f"{row.state}: ", "warn" if row.state == OPEN else "bad")
+        size = f"  {figures.size(row.value_size)}" if row.is_cut else ""
+        room = width - line.width - len(size)
+        line.add(left(self._value(row, room), room), style if record.value else "dim")
+        return line.add(size, "dim").line()
+
+    def _key(self, row: Seen) -> str:
+        key, _ = key_and_value(row, self._format)
+        return "" if key is None else in_one_line(key, self._format, KEY_MAX, is_cut=row.is_cut)
+
+    def _value(self, row: Seen, room: int) -> str:
+        _, value = key_and_value(row, self._format)
+        if value is None:
+            return "null (tombstone)"
+        return in_one_line(value, self._format, room, is_cut=row.is_cut)
+
+    def _time(self, at_ms: int, width: int) -> str:
+        """The time of day, or the date if that is another day."""
+        now_ms = self.view.snapshot.at_ms if self.view.snapshot is not None else at_ms
+        if at_ms < 0:
+            return figures.NONE
+        if abs(now_ms - at_ms) < DAY_MS // 2:
+            return figures.clock(at_ms, with_ms=width >= WIDE)
+        return figures.date(at_ms) if width >= WIDE else figures.day(at_ms)[2:]
+
+    # --- keys -----------------------------------------------------------------------------
+
+    def partition(self) -> PartitionStatus | None:
+        seen = self.chosen()
+        index = seen.partition if seen is not None else self._partition
+        snapshot = self.view.snapshot
+        return snapshot.partition(self._topic, index) if snapshot is not None else None
+
+    def on_format(self) -> None:
+        self._format = FORMATS[(FORMATS.index(self._format) + 1) % len(FORMATS)]
+        self.view.show_note(f"contents are shown as {FORMAT_NAMES[self._format]}")
+
+    def on_copy(self) -> None:
+        if (seen := self.chosen()) is not None:
+            copy(self.host, self._topic, seen)
+
+
+def _time_width(width: int) -> int:
+    return 12 if width >= WIDE else 8

@@ -1,0 +1,173 @@
+"""The matches of a search through a whole topic, the newest first.
+
+    log start <--Read-- [ first .. end ) --Read--> new records
+
+In each partition, the search has looked at all offsets between `first` and `end`. Kafka reads only
+forwards, so the search goes back range by range. It always continues with the partitions that have
+come least far back in time.
+
+At most ROWS_MAX matches are kept. The search rests when no partition can have a newer one than the
+last of them, and goes on when `pass_over` has made room.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from kcluster.errors import ErrorCode
+from kcluster.tui.records.reading import OPEN, Part, Range, Seen
+from kcluster.tui.records.window import LATEST_MS, READ_ROWS, ROWS_MAX, Extent, Read
+
+TOGETHER: Final = 8
+"""How many partitions are read at once."""
+
+RANGE_BYTES: Final = 4 << 20
+"""The ranges of a partition begin with READ_ROWS offsets, and grow until they have this size."""
+
+
+@dataclass(slots=True)
+class Searched:
+    """What the search has seen of one partition."""
+
+    log: Extent
+    first: int
+    end: int
+    span: int
+    """The number of offsets in the next range."""
+    oldest_ms: int = LATEST_MS
+    newest_ms: int = -1
+    """Matches before `first` count as no newer than `oldest_ms`, and those from `end` on as no
+    older than `newest_ms`. So the matches of a partition stay in the order of their offsets."""
+    error: ErrorCode = ErrorCode.NONE
+    """Why the last range could not be read."""
+    is_waiting: bool = False
+    """Whether the partition has to wait for the next snapshot before it is read again."""
+
+
+class RecordMatches:
+    def __init__(self) -> None:
+        self.rows: list[Seen] = []
+        self.passed = 0
+        """How many matches before the first row were dropped to make room."""
+        self.partitions: dict[int, Searched] = {}
+        self._number = 0
+        self._was_older = False
+
+    def update(self, logs: Mapping[int, Extent]) -> None:
+        """Take over the logs of a new snapshot. The search waits for those that are missing."""
+        for index, log in logs.items():
+            scan = self.partitions.setdefault(index, Searched(log, log.end, log.end, READ_ROWS))
+            # Records are read again when their transaction has ended, to learn how. An unclean
+            # election may have removed the newest records.
+            ended = [
+                row.offset
+                for row in (self.rows if log.stable > scan.log.stable else ())
+                if row.state == OPEN and row.partition == index and row.offset < log.stable
+            ]
+            if (end := min([log.log_end, *ended])) < scan.end and not self.passed:
+                self.rows = [row for row in self.rows if row.partition != index or row.offset < end]
+                scan.first, scan.end = min(scan.first, end), end
+                self._number += 1
+            scan.log, scan.end = log, max(scan.end, log.start)
+            scan.first = min(max(scan.first, log.start), log.log_end)
+        for index, scan in self.partitions.items():
+            scan.is_waiting = index not in logs
+
+    def offsets(self) -> tuple[int, int]:
+        """How many offsets were searched, and how many the logs have."""
+        scans = self.partitions.values()
+        return (
+            sum(scan.end - scan.first for scan in scans),
+            sum(max(scan.end, scan.log.end) - scan.log.start for scan in scans),
+        )
+
+    def unfinished(self) -> dict[int, Searched]:
+        """The partitions that may have further matches for the list, before their `first`."""
+        last_ms = self.rows[-1].order_ms if len(self.rows) >= ROWS_MAX else None
+        return {
+            index: scan
+            for index, scan in self.partitions.items()
+            if scan.first > scan.log.start and (last_ms is None or scan.oldest_ms > last_ms)
+        }
+
+    def back_to_ms(self) -> int | None:
+        """The time back to which all partitions were searched. LATEST_MS while that is not known,
+        and None when they were searched to their start."""
+        scans = self.partitions.values()
+        return max((scan.oldest_ms for scan in scans if scan.first > scan.log.start), default=None)
+
+    def pass_over(self) -> None:
+        """Drop the newest matches, if older ones need their room."""
+        if len(self.rows) >= ROWS_MAX and self.back_to_ms() is not None:
+            del self.rows[:READ_ROWS]
+            self.passed += READ_ROWS
+
+    def slow_down(self) -> None:
+        """Begin anew with short ranges, because a read has taken too long."""
+        for scan in self.partitions.values():
+            scan.span = READ_ROWS
+
+    def next_read(self, *, follows: bool) -> Read | None:
+        """What to read now, if anything. With `follows`, new records take turns with old ones."""
+        older = [(index, scan) for index, scan in self.unfinished().items() if not scan.is_waiting]
+        newer = [
+            (index, scan)
+            for index, scan in self.partitions.items()
+            if follows and not self.passed and scan.end < scan.log.end and not scan.is_waiting
+        ]
+        is_older = bool(older) and not (newer and self._was_older)
+        older.sort(key=lambda pair: -pair[1].oldest_ms)
+        newer.sort(key=lambda pair: pair[1].end - pair[1].log.end)
+        ranges = []
+        for index, scan in (older if is_older else newer)[:TOGETHER]:
+            log = scan.log
+            offset, until = scan.end, min(log.end, scan.end + scan.span)
+            if is_older:
+                offset, until = max(log.start, scan.first - scan.span), scan.first
+            ranges.append(
+                Range(index, log.leader, offset, until, log.stable, READ_ROWS, keeps_last=is_older)
+            )
+        return Read(ranges, is_older, self._number) if ranges else None
+
+    def took(self, read: Read, parts: Sequence[Part]) -> None:
+        """Take over what was read."""
+        if read.number != self._number:
+            return
+        self._number += 1
+        self._was_older = read.is_older
+        for part in parts:
+            scan, asked = self.partitions[part.range.partition], part.range
+            scan.error = part.error
+            # Without its end, a range of older records would leave a gap.
+            if part.next < (asked.until if read.is_older else asked.offset + 1):
+                scan.is_waiting = True
+                continue
+            (_add_older if read.is_older else _add_newer)(scan, part)
+            self.rows += part.rows
+            if len(part.rows) >= asked.limit:
+                scan.span = max(READ_ROWS, part.next - part.first)
+            elif asked.until - asked.offset >= scan.span and part.size_bytes < RANGE_BYTES:
+                scan.span *= 4 if part.size_bytes < RANGE_BYTES // 2 else 2
+        self.rows.sort(key=lambda row: (row.order_ms, row.partition, row.offset), reverse=True)
+        for row in reversed(self.rows[ROWS_MAX:]):
+            scan = self.partitions[row.partition]
+            scan.first, scan.oldest_ms = row.offset + 1, row.order_ms
+        del self.rows[ROWS_MAX:]
+
+
+def _add_older(scan: Searched, part: Part) -> None:
+    for row in reversed(part.rows):
+        row.order_ms = scan.oldest_ms = min(scan.oldest_ms, row.record.timestamp)
+        scan.newest_ms = max(scan.newest_ms, row.order_ms)
+    if part.first == part.range.offset and part.first_ms is not None:
+        scan.oldest_ms = min(scan.oldest_ms, part.first_ms)
+    scan.first = max(part.first, scan.log.start)
+
+
+def _add_newer(scan: Searched, part: Part) -> None:
+    for row in part.rows:
+        row.order_ms = scan.newest_ms = max(scan.newest_ms, row.record.timestamp)
+        scan.oldest_ms = min(scan.oldest_ms, row.order_ms)
+    scan.end = part.next

@@ -1,0 +1,103 @@
+"""Shows the keys, values and headers of records as text, JSON or bytes.
+
+They come from users, so all text passes `clean`: control characters, escape sequences and marks
+that change the direction of text do not reach the terminal.
+"""
+
+from __future__ import annotations
+
+import codecs
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+from rich.cells import chop_cells
+
+from kcluster.tui.records.reading import Seen
+from kcluster.tui.widgets.lines import clean
+
+AUTO, TEXT, JSON, BYTES = "auto", "text", "json", "bytes"
+FORMATS: Final = (AUTO, TEXT, JSON, BYTES)
+FORMAT_NAMES: Final = {
+    AUTO: "what they look like", TEXT: "text as it is", JSON: "JSON", BYTES: "bytes in hex",
+}  # fmt: skip
+
+NULL, EMPTY_TEXT = "null", "(empty)"
+CONTROL_SHARE: Final = 0.1
+"""Content with a larger share of control characters is shown as bytes."""
+HEX_BYTES: Final = 16
+"""The number of bytes in a row."""
+
+
+def key_and_value(seen: Seen, form: str) -> tuple[bytes | None, bytes | None]:
+    """What to show of a record. The formats TEXT and BYTES show what is stored, also with a
+    schema."""
+    decoded = seen.decoded if form in (AUTO, JSON) else {}
+    return decoded.get("key", seen.record.key), decoded.get("value", seen.record.value)
+
+
+def text_in(content: bytes, *, is_cut: bool = False) -> str | None:
+    """The content as text, if it looks like text; otherwise None. `is_cut`: its last character may
+    be incomplete."""
+    try:
+        text = codecs.getincrementaldecoder("utf-8")().decode(content, final=not is_cut)
+    except UnicodeDecodeError:
+        return None
+    if text.isprintable():
+        return text
+    odd = sum(not each.isprintable() and each not in "\t\r\n" for each in text)
+    return None if "\0" in text or odd > CONTROL_SHARE * len(text) else text
+
+
+def in_one_line(content: bytes | None, form: str, width: int, *, is_cut: bool = False) -> str:
+    """The beginning of the content for a row of this width."""
+    if content is None:
+        return NULL
+    if not content:
+        return EMPTY_TEXT
+    text = None if form == BYTES else text_in(content, is_cut=is_cut)
+    if text is None and form == TEXT:
+        text = content[: 4 * width].decode("utf-8", "replace")
+    if text is None:
+        return content[:width].hex(" ")
+    if form in (AUTO, JSON) and text[:1] in "{[" and not is_cut:
+        text = _json(content, -1) or text
+    return clean(" ".join(text[: 4 * width].split()) or repr(text[:width]))
+
+
+def _json(content: bytes, indent: int) -> str | None:
+    """The content formatted, if it is JSON. The order of fields and the digits of numbers stay."""
+    try:
+        return msgspec.json.format(content, indent=indent).decode()
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+
+
+def in_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
+    """The whole content in rows of this width."""
+    if not content:
+        yield NULL if content is None else EMPTY_TEXT
+        return
+    text = None if form == BYTES else text_in(content)
+    if text is None and form in (TEXT, JSON):
+        text = content.decode("utf-8", "replace")
+    if text is None:
+        for at in range(0, len(content), HEX_BYTES):
+            row = content[at : at + HEX_BYTES]
+            letters = "".join(chr(byte) if 32 <= byte < 127 else "." for byte in row)
+            yield f"{at:08x}  {row.hex(' '):<{3 * HEX_BYTES}} {letters}"
+        return
+    if form != TEXT and text.lstrip()[:1] in ("{", "["):
+        text = _json(content, 2) or text
+    for line in text.expandtabs(4).splitlines():
+        yield from chop_cells(clean(line), width) or [""]
+
+
+def headers_in_one_line(seen: Seen, form: str, width: int) -> str:
+    found = []
+    for name, value in seen.record.headers:
+        shown = in_one_line(value, form, width, is_cut=seen.is_cut)
+        found.append(f"{clean(name[:width])}={shown}")
+        if sum(map(len, found)) > width:
+            break
+    return " ".join(found)

@@ -1,0 +1,279 @@
+"""The records that the page Records has: a part of a topic that moves with the cursor.
+
+    older records <--Read-- [ firsts .. positions ) --Read--> newer records
+
+In each partition, the window has all records between two offsets. It is extended at the side to
+which the cursor comes close, and shortened at the other side, so it never has more than ROWS_MAX.
+
+Records of several partitions are ordered by time. So of the partitions that are read together, only
+records up to the point that all of them have reached are taken. The others are read again later.
+
+While the window is live, it shows new records as they arrive. When there are too many for that, it
+begins anew with the newest ones, and counts those that it has left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, Part, Range, Seen
+from kcluster.tui.topics.figures import leader_of
+from kcluster.wire.markers import decode_marker
+
+ROWS_MAX: Final = 1_000
+CLOSE: Final = 100
+"""The window is extended when fewer rows than this are above or below the cursor."""
+READ_ROWS: Final = 200
+READ_BYTES: Final = 4 << 20
+"""How much is read at once, from all partitions together."""
+FLOOD_ROWS: Final = 500
+"""When more records than this have arrived since the last snapshot, only the newest are shown."""
+
+
+LATEST_MS: Final = 1 << 63
+
+
+class Extent(NamedTuple):
+    """What a partition has for readers."""
+
+    leader: int
+    start: int
+    """The log start offset."""
+    end: int
+    """The high watermark, exclusive."""
+    log_end: int
+    stable: int
+    record_bytes: float
+    """The average size of a record."""
+
+
+def extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, Extent]:
+    """The extent of each partition whose leader is known and responds."""
+    found = {}
+    for each in snapshot.partitions:
+        log = leader_of(each) if each.topic == topic and not each.is_offline else None
+        if log is None or log.broker != each.leader or log.log_end is None:
+            continue
+        start, end = log.log_start or 0, log.high_watermark or 0
+        stable = end if each.last_stable_offset is None else each.last_stable_offset
+        average = (log.size or 0) / max(1, log.log_end - start)
+        found[each.partition] = Extent(each.leader, start, end, log.log_end, stable, average)
+    return found
+
+
+class Read(NamedTuple):
+    ranges: list[Range]
+    is_older: bool
+    number: int
+    """The window ignores the result when it has begun anew since."""
+
+
+class RecordWindow:
+    def __init__(self) -> None:
+        self.rows: list[Seen] = []
+        self.left_out = 0
+        """How many offsets were passed over since the window was opened, because they were too
+        many to show."""
+        self.is_live = True
+        self._number = 0
+        self._firsts: dict[int, int] = {}
+        """By partition: the offset from which on its records are in the window."""
+        self._positions: dict[int, int] = {}
+        """By partition: the end of the records in the window, exclusive."""
+        self._stride = 1
+        """By how much longer the next range of older records is, because compaction has left many
+        offsets without a record."""
+        self._passed = 0
+        """How many offsets lie between the rows and the new position, while the window begins anew
+        and still has its old rows."""
+
+    def is_empty(self, logs: Mapping[int, Extent]) -> bool:
+        """Whether there are no records at all, as opposed to none that were read yet."""
+        return not (self.rows or self.newer(logs) or self.older(logs))
+
+    # --- where it is ----------------------------------------------------------------------
+
+    def begin_at(self, offsets: Mapping[int, int], *, is_live: bool = False) -> None:
+        """Begin anew at these offsets, by partition."""
+        self.rows = []
+        self.is_live = is_live
+        self._passed = 0
+        self._stride = 1
+        self._number += 1
+        self._firsts, self._positions = dict(offsets), dict(offsets)
+
+    def follow(self, logs: Mapping[int, Extent]) -> None:
+        """Begin anew with the newest records."""
+        self.begin_at({index: log.end for index, log in logs.items()}, is_live=True)
+
+    def newer(self, logs: Mapping[int, Extent]) -> int:
+        """The number of offsets after the last row."""
+        return sum(
+            max(0, log.end - self._positions.get(index, log.start)) for index, log in logs.items()
+        )
+
+    def older(self, logs: Mapping[int, Extent]) -> int:
+        return sum(
+            max(0, self._firsts.get(index, log.start) - log.start) for index, log in logs.items()
+        )
+
+    # --- reading --------------------------------------------------------------------------
+
+    def next_read(self, logs: Mapping[int, Extent], above: int, below: int) -> Read | None:
+        """What to read now, if anything. `above` and `below` are the numbers of rows on both sides
+        of the cursor."""
+        self._adjust(logs)
+        new = self.newer(logs)
+        if self.is_live and new > FLOOD_ROWS:
+            rows = self.rows
+            self.follow(logs)
+            self.rows, self._passed, new = rows, new, 0
+        if self._passed and not self.older(logs):
+            self.rows, self._passed = [], 0
+        if new and not self._passed and (self.is_live or below < CLOSE):
+            some = {index: log for index, log in logs.items() if self._positions[index] < log.end}
+            ranges = [self._newer_range(index, log, len(some)) for index, log in some.items()]
+            return Read(ranges, is_older=False, number=self._number)
+        if (above < CLOSE or self._passed) and self.older(logs):
+            some = {index: log for index, log in logs.items() if self._firsts[index] > log.start}
+            ranges = [self._older_range(index, log, len(some)) for index, log in some.items()]
+            return Read(ranges, is_older=True, number=self._number)
+        return None
+
+    def _newer_range(self, index: int, log: Extent, partitions: int) -> Range:
+        """`partitions`: how many are read together."""
+        count = _count(log, partitions)
+        return Range(index, log.leader, self._positions[index], log.end, log.stable, count)
+
+    def _older_range(self, index: int, log: Extent, partitions: int) -> Range:
+        until, count = self._firsts[index], _count(log, partitions)
+        offset = max(log.start, until - count * self._stride)
+        return Range(index, log.leader, offset, until, log.stable, 2 * count, offset == log.start)
+
+    def _adjust(self, logs: Mapping[int, Extent]) -> None:
+        """Follow the logs: partitions are added, and old records deleted. An unclean election may
+        remove the newest ones."""
+        gone = False
+        for index, log in logs.items():
+            at = self._positions.setdefault(index, log.start)
+            first = self._firsts.setdefault(index, at)
+            if log.start > first or log.log_end < at:
+                self._firsts[index] = min(max(first, log.start), log.log_end)
+                self._positions[index] = min(max(at, log.start), log.log_end)
+                gone = True
+        if gone:
+            self.rows = [row for row in self.rows if self._has(row)]
+
+    def _has(self, row: Seen) -> bool:
+        index = row.partition
+        return self._firsts[index] <= row.offset < self._positions[index]
+
+    def took(self, read: Read, parts: Sequence[Part]) -> bool:
+        """Take over what was read. False when there was nothing, so that it is tried again only
+        after the next snapshot."""
+        if read.number != self._number:
+            return True
+        self._number += 1
+        chunk = [part for part in parts if part.next > part.range.offset]
+        if read.is_older:
+            # Without its end, a range would leave a gap.
+            whole = [part for part in chunk if part.next >= part.range.until]
+            rows = self._older(whole)
+            if len(whole) < len(chunk):
+                self._stride = max(1, self._stride // 4)
+            elif len(rows) < CLOSE // 4:
+                self._stride *= 2
+            if self._passed and rows:
+                self.left_out += max(0, self._passed - len(rows))
+                self.rows, self._passed = [], 0
+            self.rows = rows + self.rows
+        else:
+            rows = self._newer(chunk)
+            self.rows += rows
+        self._settle()
+        self._shorten(is_older=read.is_older)
+        return bool(chunk)
+
+    def _older(self, parts: Iterable[Part]) -> list[Seen]:
+        """Return the rows from the latest time at which one of these parts begins, and move
+        `_firsts` back to them. For earlier times, the rows of some partition are still missing."""
+        timed = [(part, _times(part.rows)) for part in parts]
+        since = max(
+            (times[0] for part, times in timed if times and not part.range.is_oldest), default=-1
+        )
+        taken: list[tuple[int, Seen]] = []
+        for part, times in timed:
+            kept = [(at, row) for at, row in zip(times, part.rows, strict=True) if at >= since]
+            is_all = len(kept) == len(part.rows)
+            if is_all or kept:
+                first = part.range.offset if is_all else kept[0][1].offset
+                self._firsts[part.range.partition] = first
+            taken += kept
+        return _ordered(taken)
+
+    def _newer(self, parts: Iterable[Part]) -> list[Seen]:
+        """Take all records when the window is live, otherwise those up to the time that all of
+        these partitions have reached."""
+        timed = [(part, _times(part.rows)) for part in parts]
+        more = [times[-1] for part, times in timed if times and part.next < part.range.until]
+        until = min(more, default=LATEST_MS)
+        taken: list[tuple[int, Seen]] = []
+        for part, times in timed:
+            kept = list(zip(times, part.rows, strict=True))
+            if not self.is_live:
+                kept = [(at, row) for at, row in kept if at <= until]
+            is_all = len(kept) == len(part.rows)
+            self._positions[part.range.partition] = (
+                part.next if is_all else part.rows[len(kept)].offset
+            )
+            taken += kept
+        return _ordered(taken)
+
+    def _settle(self) -> None:
+        """Markers say how the transactions have ended that were open when they were read."""
+        if not any(row.state == OPEN for row in self.rows):
+            return
+        ended: dict[tuple[int, int], bool] = {}
+        for row in reversed(self.rows):
+            producer = row.partition, row.producer_id
+            if row.state == MARKER and (marker := decode_marker(row.record)) is not None:
+                ended[producer] = marker.is_commit
+            elif row.state == OPEN and producer in ended:
+                row.state = "" if ended[producer] else ABORTED
+
+    def _shorten(self, *, is_older: bool) -> None:
+        """Drop rows at the other side than the one at which rows were added."""
+        if len(self.rows) <= ROWS_MAX:
+            return
+        if is_older:
+            self.rows, gone = self.rows[:ROWS_MAX], self.rows[ROWS_MAX:]
+            self.is_live = False
+            for row in reversed(gone):
+                self._positions[row.partition] = row.offset
+        else:
+            gone, self.rows = self.rows[:-ROWS_MAX], self.rows[-ROWS_MAX:]
+            for row in gone:
+                self._firsts[row.partition] = row.offset + 1
+
+
+def _count(log: Extent, partitions: int) -> int:
+    """How many records of a partition to read at once, when this number is read together."""
+    by_size = READ_BYTES / partitions / max(1.0, log.record_bytes)
+    return max(1, min(READ_ROWS // partitions, int(by_size)))
+
+
+def _times(rows: Iterable[Seen]) -> list[int]:
+    """The timestamp of each row, or that of an earlier one if it is larger. So the rows of a
+    partition stay in the order of their offsets when they are ordered by these times."""
+    latest, times = -1, []
+    for row in rows:
+        latest = max(latest, row.record.timestamp)
+        times.append(latest)
+    return times
+
+
+def _ordered(timed: list[tuple[int, Seen]]) -> list[Seen]:
+    timed.sort(key=lambda each: (each[0], each[1].partition, each[1].offset))
+    return [row for _, row in timed]

@@ -1,0 +1,343 @@
+"""The actions of the pages Topics and Records, with their forms and confirmations.
+
+They use the same client as the commands. Each is shown as the command line that does the same.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.quantities import whole
+from kcluster.client import trimming
+from kcluster.client.admin import Admin
+from kcluster.client.positions import position
+from kcluster.client.producer import Producer
+from kcluster.client_core.places import Place
+from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
+from kcluster.core.metadata.topic_names import topic_name_problem
+from kcluster.errors import ApiError, UsageError
+from kcluster.supervisor_client.cleanup import clean_up
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
+from kcluster.tui.actions import TIMEOUT_MS, Action
+from kcluster.tui.client_actions import client_action, command_line
+from kcluster.tui.page import Host
+from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of
+from kcluster.tui.widgets.dialog import Field, Form, confirm
+from kcluster.wire.records import Header
+
+WRITE_MS: Final = 15_000
+
+LONG_VALUE: Final = 200
+"""The command line for a longer value reads it from a file."""
+
+
+def _settings(host: Host, text: str) -> dict[str, str]:
+    """Read `retention.ms=60000 cleanup.policy=compact`. ValueError, for the user, if a setting is
+    unknown or has a wrong value. An external cluster may have further settings, which it checks
+    itself."""
+    found = {}
+    for word in shlex.split(re.sub(r"\s*=\s*", "=", text)):
+        name, equals, value = word.strip(",").partition("=")
+        if not name or not equals:
+            raise ValueError(f"{word!r} is not SETTING=VALUE, such as retention.ms=60000")
+        is_foreign = host.view.is_external and name not in TOPIC_SETTINGS
+        found[name] = value if is_foreign else check_topic_config(name, value)
+    return found
+
+
+def _with(option: str, values: Sequence[str]) -> list[str]:
+    return [word for value in values for word in (option, value)]
+
+
+# --- topics -------------------------------------------------------------------------------
+
+
+def create(host: Host, created: Callable[[str], object]) -> None:
+    """Ask for a new topic, and create it. `created` is called with its name."""
+
+    def done(texts: list[str]) -> None:
+        name, partitions, replicas, settings = (text.strip() for text in texts)
+        if problem := topic_name_problem(name):
+            raise ValueError(problem)
+        snapshot = host.view.snapshot
+        if snapshot is not None and any(p.topic == name for p in snapshot.partitions):
+            raise ValueError(f"there is already a topic {name}")
+        count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
+        if min(count, copies) < -1 or 0 in (count, copies):
+            raise ValueError("a topic needs at least one partition and one replica")
+        own = _settings(host, settings)
+        arguments = [name, *_with("-p", [partitions] * bool(partitions))]
+        arguments += _with("-r", [replicas] * bool(replicas))
+        arguments += _with("-X", [f"{key}={value}" for key, value in own.items()])
+        host.do(client_action(
+            host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
+            lambda admin: admin.create_topic(name, count, copies, own),
+        ))  # fmt: skip
+        created(name)
+
+    host.ask(Form("create a topic", [
+        Field("name"),
+        Field("partitions", hint="empty: the cluster's default"),
+        Field("replicas", hint="empty: the cluster's default"),
+        Field("settings", hint="such as retention.ms=60000 cleanup.policy=compact"),
+    ], done))  # fmt: skip
+
+
+def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None:
+    """Ask for partitions and settings, and change them. `defaults` are the settings of a topic that
+    has none itself."""
+    count = len(topic.partitions)
+
+    def done(texts: list[str]) -> None:
+        wanted = whole(texts[0])
+        if wanted < count:
+            raise ValueError(f"{topic.name} has {count} partitions, and can only get more")
+        new = _settings(host, texts[1])
+        changed = {key: value for key, value in new.items() if topic.settings.get(key) != value}
+        removed = [key for key in topic.settings if key not in new]
+        if wanted == count and not changed and not removed:
+            return
+        arguments = [topic.name, *_with("-p", [str(wanted)] * (wanted > count))]
+        arguments += _with("-X", [f"{key}={value}" for key, value in changed.items()])
+        arguments += _with("--delete-config", removed)
+
+        def act(admin: Admin) -> None:
+            if wanted > count:
+                admin.add_partitions(topic.name, wanted)
+            if changed or removed:
+                admin.alter_configs(topic.name, changed, removed)
+
+        action = client_action(
+            host.view, "topic alter", arguments, f"changing {topic.name}",
+            f"{topic.name} was changed", act,
+        )  # fmt: skip
+        if topic.records != 0 and _deletes_more(
+            {**defaults, **topic.settings}, {**defaults, **new}
+        ):
+            host.ask(confirm(
+                f"change {topic.name}?", ["old records may be deleted with these settings"],
+                "yes, change it", lambda: host.do(action),
+            ))  # fmt: skip
+        else:
+            host.do(action)
+
+    own = shlex.join(f"{key}={value}" for key, value in sorted(topic.settings.items()))
+    host.ask(Form(f"change {topic.name}", [
+        Field("partitions", str(count)),
+        Field("settings", own, hint="such as retention.ms=60000; none: the brokers' settings"),
+    ], done))  # fmt: skip
+
+
+def _deletes_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
+    """Whether records may be deleted that the settings before would have kept. This is
+    assumed when the retention changes and the brokers' settings are not known."""
+    if any(name not in before or name not in after for name in RETENTION):
+        return any(before.get(name) != after.get(name) for name in RETENTION)
+    for name in ("retention.ms", "retention.bytes"):
+        old, new = int(before[name]), int(after[name])
+        if new >= 0 and (old < 0 or new < old):
+            return True
+    policies = after["cleanup.policy"].split(",")
+    return any(policy and policy not in before["cleanup.policy"] for policy in policies)
+
+
+def delete(host: Host, topic: TopicFigures) -> None:
+    action = client_action(
+        host.view, "topic delete", [topic.name], f"deleting {topic.name}",
+        f"{topic.name} was deleted", lambda admin: admin.delete_topics(topic.name),
+    )  # fmt: skip
+    partitions = counted(len(topic.partitions), "partition")
+    records = "records" if topic.records is None else counted(topic.records, "record")
+    facts = [f"its {records} in {partitions} cannot be restored"]
+    if topic.is_internal:
+        facts.append("the brokers keep the state of groups or transactions in it")
+    host.ask(confirm(
+        f"delete the topic {topic.name}?", facts,
+        "yes, delete it", lambda: host.do(action),
+    ))  # fmt: skip
+
+
+def clean_up_now(host: Host, topic: TopicFigures) -> None:
+    """Have the brokers delete and compact what is due, which they otherwise do within minutes."""
+
+    def act() -> str:
+        with connect(host.view.name) as control, BusClient() as servers:
+            found = clean_up(control, servers, [topic.name], TIMEOUT_MS).partitions
+        if not found:
+            return f"{topic.name} was deleted"
+        most = max(found, key=lambda each: (each.segments, each.compacted is not None))
+        others = f" ({counted(len(found) - 1, 'other partition')})" if len(found) > 1 else ""
+        return f"{most.tp}: {most.text}{others}"
+
+    command = command_line(host.view, "topic cleanup", [topic.name])
+    host.do(Action(command, -1, f"cleaning up {topic.name}", "", act))
+
+
+def trim(host: Host, topic: TopicFigures) -> None:
+    """Ask for a position, and then whether the records before it are to be deleted."""
+
+    def done(texts: list[str]) -> None:
+        before, index = (text.strip() for text in texts)
+        kept = position(before, "1200 or @-5m")
+        known = [each.partition for each in topic.partitions]
+        if kept.place not in (Place.END, Place.OFFSET, Place.TIME):
+            raise ValueError("it must be an offset, end, or a time such as @-5m")
+        if index and (not index.isdecimal() or int(index) not in known):
+            raise ValueError(f"{topic.name} has the partitions {known[0]} to {known[-1]}")
+        if not index and len(known) > 1 and kept.place is Place.OFFSET:
+            raise ValueError("an offset needs a partition: each has its own offsets")
+        wanted = [TopicPartition(topic.name, each) for each in ([int(index)] if index else known)]
+
+        def look_up() -> dict[TopicPartition, int]:
+            with host.view.admin(TIMEOUT_MS) as admin:
+                return trimming.offsets_at(admin, wanted, kept)
+
+        name = f"{topic.name}-{index}" if index else topic.name
+        host.work(look_up, lambda found: _ask_to_trim(host, topic, name, before, found))
+
+    one = len(topic.partitions) == 1
+    host.ask(Form(f"trim {topic.name}: delete its oldest records", [
+        Field("before", hint="an offset, end, or a time such as @-5m"),
+        Field("partition", "0" if one else "", hint="empty: all"),
+    ], done))  # fmt: skip
+
+
+def _ask_to_trim(
+    host: Host, topic: TopicFigures, name: str, before: str, kept: Mapping[TopicPartition, int]
+) -> None:
+    def act(admin: Admin) -> None:
+        for tp, result in trimming.trim(admin, kept, TIMEOUT_MS).items():
+            if isinstance(result, ApiError):
+                raise UsageError(f"{tp} was not trimmed: {result}")
+
+    count = 0
+    for each in topic.partitions:
+        log, end = leader_of(each), kept.get(TopicPartition(topic.name, each.partition), 0)
+        count += max(0, end - (log.log_start or 0)) if log is not None else 0
+    if not count:
+        host.view.show_note(f"{name} has no records before {before}")
+        return
+    action = client_action(
+        host.view, "topic trim", [name, "--before", before], f"trimming {name}",
+        f"{counted(count, 'record')} of {name} were deleted", act,
+    )  # fmt: skip
+    host.ask(confirm(
+        f"delete {counted(count, 'record')} of {name}?",
+        ["they are deleted from every replica and cannot be restored"],
+        "yes, delete them", lambda: host.do(action),
+    ))  # fmt: skip
+
+
+# --- records ------------------------------------------------------------------------------
+
+
+def write(host: Host, topic: str, key: bytes | None = None, partition: int | None = None) -> None:
+    """Ask for a record, and write it. `key` and `partition` are suggested."""
+
+    def done(texts: list[str]) -> None:
+        own_key, value, headers, index = texts
+        if index.strip() and not index.strip().isdecimal():
+            raise ValueError(f"{index.strip()!r} is not the number of a partition")
+        _write(
+            host, topic, own_key or None, value or None, _headers(headers),
+            int(index) if index.strip() else None,
+        )  # fmt: skip
+
+    host.ask(Form(f"write a record to {topic}", [
+        Field("key", _text(key), hint="empty: no key"),
+        Field("value", hint="text or JSON; empty: null, which is a tombstone"),
+        Field("headers", hint="such as source=web trace=7"),
+        Field("partition", "" if partition is None else str(partition),
+              hint="empty: chosen by the key"),
+    ], done))  # fmt: skip
+
+
+def _text(key: bytes | None) -> str:
+    """A key that the form can suggest: it must be the same when it is written again."""
+    try:
+        text = (key or b"").decode()
+    except UnicodeDecodeError:
+        return ""
+    return text if text.isprintable() else ""
+
+
+def _headers(text: str) -> list[Header]:
+    headers: list[Header] = []
+    for word in shlex.split(text):
+        name, equals, value = word.partition("=")
+        if not name or not equals:
+            raise ValueError(f"{word!r} is not NAME=VALUE, such as source=web")
+        headers.append((name, value.encode()))
+    return headers
+
+
+def _write(
+    host: Host,
+    topic: str,
+    key: str | None,
+    value: str | None,
+    headers: Sequence[Header],
+    partition: int | None,
+) -> None:
+    def act(_: Admin) -> str:
+        to = host.view.target
+        with Producer(
+            to.where, cluster=to.cluster, security=to.security, delivery_timeout_ms=WRITE_MS,
+            allow_auto_create_topics=False,
+        ) as own:  # fmt: skip
+            delivery = own.wait(own.send(topic, value, key, headers, partition=partition))
+            if delivery.error is not None:
+                raise delivery.error
+            return f"written to {delivery.tp} at offset {delivery.offset}"
+
+    arguments, after = [topic], ""
+    arguments += _with("-k", [] if key is None else [key])
+    arguments += _with("-H", [f"{name}={(content or b'').decode()}" for name, content in headers])
+    arguments += _with("-p", [str(partition)] * (partition is not None))
+    if value is None:
+        arguments += ["-i", "jsonl"]
+        after = f" <<< {shlex.quote(json.dumps({'value': None}))}"
+    elif len(value) > LONG_VALUE or value.startswith("-"):
+        after = " < FILE"
+    else:
+        arguments.insert(1, value)
+    action = client_action(
+        host.view, "produce", arguments, f"writing to {topic}", "written", act, after=after
+    )
+    if value is not None or key is None:
+        host.do(action)
+        return
+
+    def write_tombstone(policy: str) -> None:
+        if "compact" not in policy:
+            host.do(action)
+            return
+        host.ask(confirm(
+            f"write a tombstone to {topic}?",
+            [f"compaction will delete all records with the key {key[:40]}"],
+            "yes, write it", lambda: host.do(action),
+        ))  # fmt: skip
+
+    snapshot = host.view.snapshot
+    own = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
+    if "cleanup.policy" in own:
+        write_tombstone(own["cleanup.policy"])
+    else:
+        host.work(lambda: _cleanup_policy(host, topic), write_tombstone)
+
+
+def _cleanup_policy(host: Host, topic: str) -> str:
+    """The policy that the topic takes from the brokers. It is empty if they refuse to describe the
+    topic, because a user may have the permission to write without that one."""
+    try:
+        with host.view.admin(WRITE_MS) as admin:
+            found = admin.configs(topic)
+    except ApiError:
+        return ""
+    return next((each.value or "" for each in found if each.name == "cleanup.policy"), "")

@@ -1,0 +1,73 @@
+"""A widget that shows lines, and redraws only those that have changed."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Sequence
+
+from rich.segment import Segment
+from rich.style import Style
+from textual import events
+from textual.geometry import Region
+from textual.strip import Strip
+from textual.widget import Widget
+
+from kcluster.tui.widgets.colours import EITHER, Palette
+from kcluster.tui.widgets.lines import Line
+
+
+class Canvas(Widget):
+    """Fills the whole screen."""
+
+    DEFAULT_CSS = "Canvas { width: 100%; height: 100%; background: ansi_default; }"
+
+    ALLOW_SELECT = False
+
+    def __init__(
+        self,
+        resized: Callable[[], object],
+        clicked: Callable[[int, int], object] = lambda x, y: None,
+        scrolled: Callable[[int], object] = lambda by: None,
+        palette: Palette = EITHER,
+    ) -> None:
+        """`clicked` receives the column and the line, and `scrolled` -1 for up and 1 for down."""
+        super().__init__()
+        self._resized = resized
+        self._clicked = clicked
+        self._scrolled = scrolled
+        self._style_of = functools.cache(lambda name: Style.parse(palette.rich(name)))
+        self._lines: list[Line] = []
+
+    def on_resize(self) -> None:
+        self._resized()
+
+    def on_click(self, event: events.Click) -> None:
+        self._clicked(event.x, event.y)
+
+    def on_mouse_scroll_up(self) -> None:
+        self._scrolled(-1)
+
+    def on_mouse_scroll_down(self) -> None:
+        self._scrolled(1)
+
+    def show(self, lines: Sequence[Line]) -> None:
+        before, self._lines = self._lines, list(lines)
+        if len(before) != len(lines):
+            self.refresh()
+            return
+        width = self.size.width
+        changed = [
+            Region(0, y, width, 1)
+            for y, (old, new) in enumerate(zip(before, lines, strict=True))
+            if old != new
+        ]
+        if changed:
+            self.refresh(*changed)
+
+    def render_line(self, y: int) -> Strip:
+        if not self._lines:
+            self._resized()  # the event comes later, and the screen would be empty until then
+        if y >= len(self._lines):
+            return Strip.blank(self.size.width)
+        segments = [Segment(text, self._style_of(name)) for text, name in self._lines[y]]
+        return Strip(segments).adjust_cell_length(self.size.width)

@@ -1,0 +1,256 @@
+"""What is shown over a page and takes all keys until it is answered.
+
+Menu     choices; one is chosen by its key, or by the arrows and Enter
+Form     several lines of text
+Prompt   one line of text, in the last line of the TUI, such as a filter
+confirm  a menu that asks before something is lost
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from kcluster.errors import KclusterError, UsageError
+from kcluster.tui.widgets.lines import Line, Row, box, clean, cut, plain, width_of
+from kcluster.tui.widgets.symbols import Symbols
+from kcluster.tui.widgets.text_field import TextField
+
+
+class Dialog:
+    is_open = True
+
+    def press(self, key: str, character: str) -> bool:
+        """Handle a key. Returns whether it was used; the page gets the others."""
+        raise NotImplementedError
+
+    def paste(self, text: str) -> None:
+        """Insert pasted text, if there is a place for it."""
+
+    def click(self, row: int) -> None:
+        """Handle a click on this row of the box, counted from its upper edge."""
+
+    def draw(self, width: int, height: int, symbols: Symbols) -> list[Line]:
+        """A box of at most this size."""
+        raise NotImplementedError
+
+
+# --- menus --------------------------------------------------------------------------------
+
+
+@dataclass(slots=True)
+class Choice:
+    key: str
+    """The key that chooses it."""
+    text: str
+    do: Callable[[], object]
+    also: str = ""
+    """Another key that does the same, unless it selects a broker."""
+
+
+@dataclass
+class Menu(Dialog):
+    title: str
+    choices: list[Choice]
+    again: Callable[[str], Menu | None] | None = None
+    """Makes the same menu for another broker, selected by the key. None when that key selects
+    none."""
+    digits: str = ""
+    """The digits that select a broker, such as 1-3."""
+    facts: list[str] = field(default_factory=list)
+    """Lines above the choices."""
+    at: int = 0
+    """The choice under the cursor."""
+
+    def press(self, key: str, character: str) -> bool:
+        """Choose, or move the cursor. Any other key closes the menu."""
+        if self.again is not None and character and (menu := self.again(character)) is not None:
+            self.title, self.choices, self.facts = menu.title, menu.choices, menu.facts
+            self.at = min(self.at, len(self.choices) - 1)
+            return True
+        match key:
+            case "up" | "down":
+                self.at = (self.at + (1 if key == "down" else -1)) % len(self.choices)
+                return True
+            case "enter":
+                self._choose(self.at)
+                return True
+        self.is_open = False
+        for place, choice in enumerate(self.choices):
+            if character and character in (choice.key, choice.also):
+                self._choose(place)
+                break
+        return True
+
+    def _choose(self, place: int) -> None:
+        self.is_open = False
+        self.choices[place].do()
+
+    def click(self, row: int) -> None:
+        place = row - 1 - len(self.facts)
+        if 0 <= place < len(self.choices):
+            self._choose(place)
+
+    def draw(self, width: int, height: int, symbols: Symbols) -> list[Line]:
+        rows: list[Line] = [((f"   {clean(fact)}  ", "warn"),) for fact in self.facts]
+        for place, choice in enumerate(self.choices):
+            is_chosen = place == self.at
+            mark = symbols.cursor if is_chosen else " "
+            style = "cursor" if is_chosen else ""
+            rows.append(
+                ((f" {mark} ", "focus"), (f"{choice.key:<5}", "key"),
+                 (clean(choice.text) + "  ", style))
+            )  # fmt: skip
+        if self.again is not None:
+            rows.append(((f"   {self.digits:<5}", "key"), ("select another broker", "")))
+        rows.append((("   esc  ", "key"), ("back", "")))
+        title = clean(self.title)
+        wide = min(width - 4, max(len(title) + 6, *(width_of(plain(row)) + 3 for row in rows)))
+        return box(title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
+
+
+def confirm(question: str, facts: Sequence[str], yes: str, do: Callable[[], object]) -> Menu:
+    """Asks before something is lost. Enter alone changes nothing: the first choice is to go
+    back."""
+    return Menu(
+        question, [Choice("n", "no, go back", lambda: None), Choice("y", yes, do)],
+        facts=list(facts),
+    )  # fmt: skip
+
+
+# --- text ---------------------------------------------------------------------------------
+
+
+@dataclass(slots=True)
+class Field:
+    name: str
+    text: str = ""
+    hint: str = ""
+    """What is to be typed, shown while the field is empty."""
+
+
+class Form(Dialog):
+    """Several lines of text. Enter goes to the next line, and from the last one it finishes the
+    form."""
+
+    def __init__(
+        self, title: str, fields: Sequence[Field], done: Callable[[list[str]], object]
+    ) -> None:
+        """`done` receives the texts. When it raises ValueError or an error of kcluster, the form
+        shows that and stays open."""
+        self.title = title
+        self.problem = ""
+        self._fields = fields
+        self._edited = [TextField(field.text) for field in fields]
+        self._done = done
+        self._at = 0
+
+    def press(self, key: str, character: str) -> bool:
+        match key:
+            case "escape":
+                self.is_open = False
+            case "up" | "shift+tab":
+                self._at = max(0, self._at - 1)
+            case "down" | "tab":
+                self._at = min(len(self._fields) - 1, self._at + 1)
+            case "enter" if self._at < len(self._fields) - 1:
+                self._at += 1
+            case "enter" | "ctrl+s":
+                self._finish()
+            case _:
+                self._edited[self._at].press(key, character)
+        return True
+
+    def _finish(self) -> None:
+        try:
+            self._done([each.text for each in self._edited])
+            self.is_open = False
+        except UsageError as problem:
+            self.problem = f"{problem.what}: {problem.why}" if problem.why else problem.what
+        except (ValueError, KclusterError) as problem:
+            self.problem = str(problem)
+
+    def paste(self, text: str) -> None:
+        self._edited[self._at].insert(text)
+
+    def click(self, row: int) -> None:
+        if 1 <= row <= len(self._fields):
+            self._at = row - 1
+
+    def draw(self, width: int, height: int, symbols: Symbols) -> list[Line]:
+        names = max(width_of(each.name) for each in self._fields)
+        wide = min(width - 4, 76)
+        room = wide - names - 7
+        rows: list[Line] = []
+        for place, (each, edited) in enumerate(zip(self._fields, self._edited, strict=True)):
+            is_active = place == self._at
+            row = Row().add(f" {symbols.cursor if is_active else ' '} ", "focus")
+            row.add(each.name, "label").gap(names + 4)
+            row.extend(edited.draw(room, is_active=is_active))
+            if not edited.text:
+                row.add(cut(f" {each.hint}", room - 2), "dim")
+            rows.append(row.line())
+        rows.append(())
+        for text in textwrap.wrap(clean(self.problem), wide - 8):
+            rows.append(((f"   {text}", "bad"),))
+        rows.append((("   enter", "key"), (" next line, and at the end: do it   ", "dim"),
+                     ("esc", "key"), (" back", "dim")))  # fmt: skip
+        return box(self.title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
+
+
+class Prompt(Dialog):
+    """One line of text. Keys that do not edit it, such as the arrows, still work on the page."""
+
+    def __init__(
+        self,
+        name: str,
+        hint: str,
+        *,
+        text: str = "",
+        changed: Callable[[str], object] | None = None,
+        done: Callable[[str], object] | None = None,
+    ) -> None:
+        """`changed` is called at each change of the text; leaving with Escape clears it. `done` is
+        called when Enter is pressed."""
+        self.name = name
+        self.hint = hint
+        self._edited = TextField(text)
+        self._changed = changed
+        self._done = done
+
+    @property
+    def text(self) -> str:
+        return self._edited.text
+
+    def press(self, key: str, character: str) -> bool:
+        before = self.text
+        match key:
+            case "escape":
+                self.is_open = False
+                self._edited = TextField()
+            case "enter" | "tab":
+                self.is_open = False
+                if self._done is not None:
+                    self._done(self.text)
+            case _ if not self._edited.press(key, character):
+                return False
+        if self._changed is not None and self.text != before:
+            self._changed(self.text)
+        return True
+
+    def paste(self, text: str) -> None:
+        self._edited.insert(text)
+        if self._changed is not None:
+            self._changed(self.text)
+
+    def line(self, width: int) -> Line:
+        row = Row().add(f" {self.name}: ", "reverse").add(" ")
+        row.extend(self._edited.draw(max(8, width // 2 - row.width)))
+        return row.add(f"  {self.hint}", "dim").line(width)
+
+
+def filter_prompt(text: str, changed: Callable[[str], object]) -> Prompt:
+    """Asks by which words the rows of a list are filtered. They change while the user types."""
+    hint = "part of the name; enter keeps it, esc clears it"
+    return Prompt("filter", hint, text=text, changed=changed)

@@ -1,0 +1,186 @@
+"""Lines of styled text with a known width in terminal cells.
+
+A span is (text, style name), and a line is a tuple of spans, so that two pictures of the TUI can
+be compared line by line. Text that comes from users, such as topic names, must pass `clean` first,
+because control characters would break the layout.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable, Sequence
+from typing import Self
+
+from rich.cells import cell_len, chop_cells
+
+from kcluster.tui.widgets.symbols import Symbols
+
+Span = tuple[str, str]
+Line = tuple[Span, ...]
+
+EMPTY: Line = ()
+
+
+def width_of(text: str) -> int:
+    return len(text) if text.isascii() else cell_len(text)
+
+
+@functools.lru_cache(4096)
+def clean(text: str) -> str:
+    """Replaces control characters, and those that change the direction of the text."""
+    if text.isascii() and text.isprintable():
+        return text
+    return "".join(each if each.isprintable() else "�" for each in text)
+
+
+def cut(text: str, width: int, more: str = "…") -> str:
+    """Shortens the text to `width` cells; `more` at its end shows that something is missing."""
+    if width_of(text) <= width:
+        return text
+    if width <= width_of(more):
+        return more[: max(0, width)]
+    return (chop_cells(text, width - width_of(more)) or [""])[0] + more
+
+
+def cut_partition(topic: str, partition: int, width: int, more: str = "…") -> str:
+    """The name of a partition in at most `width` cells. Only its topic is shortened."""
+    number = f"-{partition}"
+    return cut(clean(topic), width - len(number), more) + number
+
+
+def _cut_middle(text: str, width: int) -> str:
+    """Shortens the text to `width` cells, and keeps its beginning and its end."""
+    if width_of(text) <= width:
+        return text
+    end = cut(text[::-1], 2 * width // 3, "")[::-1]
+    return cut(text, width - width_of(end)) + end
+
+
+def left(text: str, width: int) -> str:
+    text = cut(text, width)
+    return text + " " * (width - width_of(text))
+
+
+def right(text: str, width: int) -> str:
+    text = cut(text, width)
+    return " " * (width - width_of(text)) + text
+
+
+class Row:
+    """Builds a line from left to right."""
+
+    __slots__ = ("_spans", "width")
+
+    def __init__(self) -> None:
+        self._spans: list[Span] = []
+        self.width = 0
+
+    def add(self, text: str, style: str = "") -> Self:
+        if text:
+            self._spans.append((text, style))
+            self.width += width_of(text)
+        return self
+
+    def extend(self, spans: Iterable[Span]) -> Self:
+        for text, style in spans:
+            self.add(text, style)
+        return self
+
+    def gap(self, upto: int) -> Self:
+        """Add blanks up to the column `upto`."""
+        return self.add(" " * (upto - self.width))
+
+    def line(self, width: int = -1, base: str = "") -> Line:
+        """The finished line, cut or filled to `width`, or as it is when that is -1. `base` is the
+        style of spans that have none."""
+        spans = self._spans
+        if 0 <= width < self.width:
+            spans = _cut_spans(spans, width)
+        elif width > self.width:
+            spans = [*spans, (" " * (width - self.width), "")]
+        if base:
+            spans = [(text, style or base) for text, style in spans]
+        return tuple(spans)
+
+
+def _cut_spans(spans: Sequence[Span], width: int) -> list[Span]:
+    kept: list[Span] = []
+    for text, style in spans:
+        wide = width_of(text)
+        if wide > width:
+            kept.append((left(text, width), style))
+            break
+        kept.append((text, style))
+        width -= wide
+    return kept
+
+
+def plain(line: Line) -> str:
+    return "".join(text for text, _ in line)
+
+
+def fit(line: Line, width: int) -> Line:
+    """Cuts or fills the line to exactly `width` cells."""
+    return Row().extend(line).line(width)
+
+
+def labelled(label: Span, texts: Iterable[str], style: str = "") -> list[Line]:
+    """Return a line for each text. The first begins with the label, and the others with as many
+    blanks."""
+    blanks = (" " * width_of(label[0]), label[1])
+    return [(blanks if place else label, (text, style)) for place, text in enumerate(texts)]
+
+
+def box(
+    title: str,
+    rows: Sequence[Line],
+    width: int,
+    height: int,
+    symbols: Symbols,
+    *,
+    hint: str = "",
+    is_active: bool = False,
+    title_style: str = "",
+) -> list[Line]:
+    """Draws a frame of this outer size around the rows. Its upper edge has a title and a hint. A
+    long title loses its middle, because numbers stand at its end."""
+    edge = "focus" if is_active else "edge"
+    inner = width - 2
+    title = _cut_middle(f" {title} ", inner - 2)
+    hint = f" {hint} " if hint and width_of(title) + width_of(hint) + 6 <= inner else ""
+    rule = symbols.across * (inner - 2 - width_of(title) - width_of(hint))
+    title_style = title_style or ("title" if is_active else "label")
+    top: Line = (
+        (symbols.corners[0] + symbols.across, edge), (title, title_style),
+        (rule, edge), (hint, "dim"), (symbols.across + symbols.corners[1], edge),
+    )  # fmt: skip
+    side = (symbols.down, edge)
+    lines = [top]
+    for row in rows[: height - 2]:
+        lines.append((side, *fit(row, inner), side))
+    blank: Line = (side, (" " * inner, ""), side)
+    lines += [blank] * (height - 1 - len(lines))
+    lines.append(((symbols.corners[2] + symbols.across * inner + symbols.corners[3], edge),))
+    return lines
+
+
+def beside(columns: Sequence[Sequence[Line]]) -> list[Line]:
+    """Puts blocks of the same height side by side."""
+    return [tuple(span for line in row for span in line) for row in zip(*columns, strict=True)]
+
+
+def to_width(line: Line, at: int, *, is_rest: bool = False) -> Line:
+    """The part of the line before the column `at`, or with `is_rest` the part from there on. A wide
+    character across that column becomes blanks."""
+    before, behind = Row(), Row()
+    for text, style in line:
+        for each in text:
+            end = before.width + behind.width + width_of(each)
+            if end <= at:
+                before.add(each, style)
+            elif before.width < at:
+                before.add(" " * (at - before.width))
+                behind.add(" " * (end - at))
+            else:
+                behind.add(each, style)
+    return (behind if is_rest else before).line()

@@ -1,0 +1,27 @@
+"""A line whose parts can be clicked."""
+
+from __future__ import annotations
+
+from typing import Generic, TypeVar
+
+from kcluster.tui.widgets.lines import Line, Row
+
+T = TypeVar("T")
+
+
+class Places(Row, Generic[T]):
+    """A row whose parts stand for something that a click chooses."""
+
+    __slots__ = ("_places",)
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._places: list[tuple[int, int, T]] = []
+
+    def place(self, value: T, spans: Line) -> None:
+        begin = self.width
+        self.extend(spans)
+        self._places.append((begin, self.width, value))
+
+    def at(self, x: int) -> T | None:
+        return next((value for begin, end, value in self._places if begin <= x < end), None)

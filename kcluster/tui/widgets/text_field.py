@@ -1,0 +1,75 @@
+"""A line of text that the user types and edits."""
+
+from __future__ import annotations
+
+from kcluster.tui.widgets.lines import Line, clean, width_of
+
+TEXT_MAX = 1 << 20
+"""The number of characters that a field takes, for example when a large text is pasted."""
+
+
+class TextField:
+    def __init__(self, text: str = "") -> None:
+        self.text = text
+        self._at = len(text)
+        """The number of characters before the cursor."""
+
+    def press(self, key: str, character: str) -> bool:
+        """Change the text by a key. False when the key means nothing here."""
+        match key:
+            case "backspace":
+                self.text = self.text[: max(0, self._at - 1)] + self.text[self._at :]
+                self._at = max(0, self._at - 1)
+            case "delete":
+                self.text = self.text[: self._at] + self.text[self._at + 1 :]
+            case "left":
+                self._at = max(0, self._at - 1)
+            case "right":
+                self._at = min(len(self.text), self._at + 1)
+            case "home" | "ctrl+a":
+                self._at = 0
+            case "end" | "ctrl+e":
+                self._at = len(self.text)
+            case "ctrl+u":
+                self.text, self._at = self.text[self._at :], 0
+            case "ctrl+w":
+                kept = self.text[: self._at].rstrip()
+                kept = kept[: kept.rfind(" ") + 1]
+                self.text, self._at = kept + self.text[self._at :], len(kept)
+            case _ if len(character) == 1 and character.isprintable():
+                self.insert(character)
+            case _:
+                return False
+        return True
+
+    def insert(self, text: str) -> None:
+        """Insert typed or pasted text. Line breaks and tabs become blanks."""
+        text = " ".join(text.splitlines()).replace("\t", " ")[: TEXT_MAX - len(self.text)]
+        self.text = self.text[: self._at] + text + self.text[self._at :]
+        self._at += len(text)
+
+    def draw(self, width: int, *, is_active: bool = True) -> Line:
+        """The text in at most `width` cells. When it is longer, the part around the cursor is
+        shown."""
+        shown = clean(self.text)
+        if not is_active:
+            return ((_head(shown, width), ""),)
+        before = _tail(shown[: self._at], max(1, width * 2 // 3))
+        under = shown[self._at : self._at + 1] or " "
+        after = _head(shown[self._at + 1 :], max(0, width - width_of(before + under)))
+        return ((before, ""), (under, "reverse"), (after, ""))
+
+
+def _head(text: str, width: int) -> str:
+    """As many characters from the beginning as fit into `width` cells."""
+    text = text[:width]
+    while width_of(text) > width:
+        text = text[:-1]
+    return text
+
+
+def _tail(text: str, width: int) -> str:
+    text = text[-width:]
+    while width_of(text) > width:
+        text = text[1:]
+    return text
